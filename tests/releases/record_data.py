@@ -132,6 +132,13 @@ def add_history(manager):
     manager.docker("secret rm gone_key")
 
 
+def add_receiver(manager):
+    """A heartbeat that fails, so that its receiver is stored. Releases before 0.6 lack the command."""
+    notify = f"{program('swarm_agent.cli.main')} notify"
+    if manager.exec(f"{notify} set -", stdin="heartbeat=http://127.0.0.1:9/", check=False).code == 0:
+        eventually(lambda: "refused" in manager.exec(f"{notify} ls").out)
+
+
 def api(host, path):
     return run(["curl", "-sf", "--unix-socket", str(host.socket()), f"http://agent/v1.41/{path}"]).json
 
@@ -156,6 +163,7 @@ def record(commit, lab):
         stack.enter_context(routers(manager, [worker]))
         add_volume_and_route(manager)
         add_history(manager)
+        add_receiver(manager)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)
         (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())

@@ -14,7 +14,7 @@ from functools import partial
 from msgspec import Raw
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import cluster, networks, nodes, routes, secrets, services
+from swarm_agent.manager.control import cluster, networks, nodes, notifications, routes, secrets, services
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
 from swarm_agent.manager.orchestrator.attempts import finished_slots
@@ -30,6 +30,7 @@ from swarm_agent.model.objects import Config, Network, Node, Secret, Service, St
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.notifications import sending
 from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import View
 
@@ -91,6 +92,7 @@ async def update_swarm(context: Context) -> Response:
     needed = new_ca_dependency(current, spec.ca_config, datetime.datetime.now(datetime.UTC))
     if needed is not None and not await context.manager.reaches_external(needed.root, needed.urls):
         raise no_external(needed.which)
+    await sending.check(notifications.check_settings(context.store.view(), spec.labels))
     await context.store.update(
         lambda tx: cluster.update_cluster(
             tx,

@@ -130,6 +130,8 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/managers"): Route(this_node.try_managers),
     ("GET", "/swarm-agent/v1/members"): Route(this_node.members),
     ("GET", "/swarm-agent/v1/mesh"): Route(this_node.mesh),
+    ("GET", "/swarm-agent/v1/notifications"): Route(on_manager="notifications.list_receivers"),
+    ("POST", "/swarm-agent/v1/notifications/test"): Route(on_manager="notifications.send_test"),
     ("GET", "/swarm-agent/v1/overlaps"): Route(networks.list_overlaps),
     ("GET", "/swarm-agent/v1/page-tokens"): Route(on_manager="operations.list_tokens"),
     ("POST", "/swarm-agent/v1/page-tokens"): Route(on_manager="operations.create_token"),

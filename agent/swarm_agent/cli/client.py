@@ -116,10 +116,14 @@ class Agent:
 
     def set_label(self, name: str, value: str) -> None:
         """Set a cluster label, or remove it if the value is empty. Other settings stay unchanged."""
+        self.set_labels({name: value})
+
+    def set_labels(self, values: dict[str, str]) -> None:
+        """Like `set_label`, for several in one change."""
         swarm = self.json("/swarm")
         spec = swarm["Spec"]
-        labels = {key: text for key, text in (spec.get("Labels") or {}).items() if key != name}
-        spec["Labels"] = {**labels, name: value} if value else labels
+        labels = {key: text for key, text in (spec.get("Labels") or {}).items() if key not in values}
+        spec["Labels"] = labels | {name: value for name, value in values.items() if value}
         self.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
 
 

@@ -52,15 +52,23 @@ def read_subnet(text: str) -> str:
 switch = choice({"on": True, "off": False, "true": True, "false": False})
 secret_name = matching(_SECRET, "the name of a secret")
 
+
+def unquoted_secret_name(text: str) -> str:
+    """Its error omits the value, which may be the secret itself."""
+    if not _SECRET.fullmatch(text):
+        raise ValueError("the value is not the name of a secret")
+    return text
+
+
 Readers = Mapping[str, tuple[str, Callable[[str], Any]]]
 """By label: the field that it sets, and its parser."""
 
 
-def parse(labels: Mapping[str, str], readers: Readers) -> dict[str, Any]:
-    """The values of the labels below `swarm.http.`, by field. Raises ValueError for an unknown or malformed one."""
+def parse(labels: Mapping[str, str], readers: Readers, prefix: str = PREFIX) -> dict[str, Any]:
+    """The values of the labels below the prefix, by field. Raises ValueError for an unknown or malformed one."""
     values = {}
     for name, text in labels.items():
-        if not name.startswith(PREFIX):
+        if not name.startswith(prefix):
             continue
         if name not in readers:
             raise ValueError(f"label {name:.300} is not known here; use one of {', '.join(readers)}")

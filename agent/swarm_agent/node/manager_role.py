@@ -32,6 +32,7 @@ from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.specs import RaftConfig
+from swarm_agent.notifications.notifier import Notifier
 from swarm_agent.pki import tls
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.files import OsFiles
@@ -147,7 +148,8 @@ class ManagerRole:
         )
         self.store.proposer = raft
         locks = Autolock(self.store, raft, self.certificates, relocked=self.relocked)
-        for stop in (raft.stop, self._server.stop, locks.stop):
+        notifier = Notifier(self)
+        for stop in (raft.stop, self._server.stop, locks.stop, notifier.stop):
             self._started.push_async_callback(stop)
         self.store.subscribe(self._store_changed)
         self.cluster = self.store.view().cluster()
@@ -158,6 +160,7 @@ class ManagerRole:
         self._started.push_async_callback(self._retire, raft, following)
         raft.on_membership(lambda members: self.transport.keep({member.id for member in members.members}))
         await locks.start()
+        await notifier.start()
         await self._server.start(self.state.listen, self.state.listen_port, self.certificates.server_context())
 
     async def stop(self) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec.structs import replace
 
 from swarm_agent.manager.routes.status import RouteFacts
 from swarm_agent.model.certificates import Certificate, Issuers
@@ -45,6 +47,13 @@ class RouteRows(GroupedRows[RouteRow]):
         for row in self.troubled():
             alike.setdefault((row.state, row.reason), []).append(row)
         return [_problem(rows) for rows in alike.values()]
+
+    def single_problems(self) -> Iterator[Problem]:
+        """One for each route. Its certificate has another, so that a warning that a user accepts does not hide it."""
+        for row in self.troubled():
+            yield replace(_problem([row]), id=row.id)
+            if "the certificate of " in row.reason:
+                yield replace(_problem([row]), id=f"{row.id} certificate")
 
 
 def row_of(route: RouteStatus) -> RouteRow:

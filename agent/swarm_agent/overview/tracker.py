@@ -17,6 +17,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
+from . import notifications
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
@@ -34,7 +35,7 @@ EVENTS = 200
 BATCH_SIZE = 50
 """Number of services summarized between yields to the event loop."""
 
-_KINDS = ("cluster", "node", "volume", "service", "data", "backup", "route")
+_KINDS = ("cluster", "node", "volume", "service", "data", "backup", "route", "notification")
 """The order of problems of one severity: causes come before their effects."""
 
 _NOUNS = {"service": ("service", "data"), "volume": ("volume",), "backup": ("backup",)}
@@ -59,6 +60,11 @@ class OverviewTracker:
         past = [row for event in history for row in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
         past += [row for node in view.all(Node) for row in rows_of_node(node)]
         self._events.extend(sorted(past, key=lambda row: row.time))
+        self._refresh_deployments(view, view.all(Deployment))
+        yield from self.load_summary(view, now=now, has_leader=has_leader)
+
+    def load_summary(self, view: Reader, *, now: int, has_leader: bool) -> Iterator[None]:
+        """The part of `load` that finds the problems."""
         self._refresh_nodes(view, [node.id for node in view.all(Node)])
         ids = [service.id for service in view.all(Service)]
         for start in range(0, len(ids), BATCH_SIZE):
@@ -67,8 +73,11 @@ class OverviewTracker:
         self._volumes.refresh(view, (), (), now)
         yield
         self._routes.refresh(view, (), (), now)
-        self._refresh_deployments(view, view.all(Deployment))
-        self._summary = self._summarize(view, has_leader)
+        self._summary = self._summarize(view, now, has_leader)
+
+    def single_problems(self) -> list[Problem]:
+        """The summary's problems, but with each route on its own, so that kind and id stay while a problem lasts."""
+        return [one for one in self._summary.problems if one.kind != "route"] + list(self._routes.single_problems())
 
     @property
     def summary(self) -> Summary:
@@ -103,7 +112,7 @@ class OverviewTracker:
         routes = self._routes.refresh(view, changes, service_ids, now)
         deployed = self._refresh_deployments(view, (it.new or it.old for it in changes if it.kind is Deployment))
         events = self._record_events(view, changes, now)
-        summary = self._summarize(view, has_leader)
+        summary = self._summarize(view, now, has_leader)
         changed = summary != self._summary
         self._summary = summary
         if not (changed or nodes or services or tasks or volumes or routes or events or deployed):
@@ -169,13 +178,14 @@ class OverviewTracker:
         self._events.extend(rows)
         return rows[::-1]
 
-    def _summarize(self, view: Reader, has_leader: bool) -> Summary:
+    def _summarize(self, view: Reader, now: int, has_leader: bool) -> Summary:
         managers = quorum_problem(self._nodes.values(), has_leader=has_leader)
         services = self._services.values()
         problems = [managers] if managers is not None else []
         problems += self._node_problems.values()
         problems += [service.problem for service in services if service.problem is not None]
         problems += (*self._volumes.problems(), *self._routes.problems())
+        problems += notifications.problems(view, now)
         problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"

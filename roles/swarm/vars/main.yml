@@ -174,8 +174,8 @@ swarm_variables:
                    cert_expiry, check_names, cluster_id, data_path_port, default_addr_pool, election_tick,
                    external_cas, heartbeat, heartbeat_tick, keep_moved_volumes, keep_old_snapshots, labels,
                    listen_addr, local_ca, log_driver, log_entries_for_slow_followers, log_options, managed_volumes,
-                   proxy_protocol, signing_ca_cert, signing_ca_key, snapshot_interval, subnet_size,
-                   task_history_limit, trusted_proxies, wait_timeout]
+                   notify, notify_after, notify_name, proxy_protocol, signing_ca_cert, signing_ca_key,
+                   snapshot_interval, subnet_size, task_history_limit, trusted_proxies, wait_timeout]
     keys_elsewhere:
       advertise_addr: swarm_cluster_address
       availability: swarm_cluster_node_availability

@@ -21,7 +21,7 @@ from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import roots, site_certificates, volume_rules
+from . import notifications, roots, site_certificates, volume_rules
 
 Settings = TypeVar("Settings", bound=Object)
 
@@ -74,6 +74,7 @@ def update_cluster(
     limits.check_spec(spec, cluster.spec)
     volume_rules.check_cluster(spec.labels)
     site_certificates.check_settings(tx, spec.labels, cluster.spec.labels)
+    notifications.check_settings(tx, spec.labels)
     cluster = roots.with_root_of(cluster, spec.ca_config, datetime.datetime.fromisoformat(tx.now))
     spec = replace(spec, ca_config=roots.public_ca(spec.ca_config))
     locks = spec.encryption_config.auto_lock_managers

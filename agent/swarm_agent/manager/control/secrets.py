@@ -19,7 +19,7 @@ from swarm_agent.model.objects import Config, Secret, Service, Version
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
 from swarm_agent.store.tx import Tx
 
-from . import backup_plans, routes, site_certificates
+from . import backup_plans, notifications, routes, site_certificates
 from .capacity import check_room
 from .lookup import find
 from .names import validate_object_name
@@ -74,6 +74,7 @@ def remove(tx: Tx, kind: type[S], term: str) -> None:
         )
     if isinstance(obj, Secret):
         routes.check_unused(tx, obj)
+        notifications.check_unused(tx, obj)
         site_certificates.check_unused(tx, obj)
         backup_plans.check_unused(tx, obj)
     tx.delete(kind, obj.id)

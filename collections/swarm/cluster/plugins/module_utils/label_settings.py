@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The options of swarm_cluster that the cluster stores as its labels: those of HTTPS and of volumes. No I/O."""
+"""The options of swarm_cluster that the cluster stores as its labels: HTTPS, volumes, notifications. No I/O."""
 
 from __future__ import annotations
 
@@ -10,9 +10,13 @@ from typing import Any, NamedTuple
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Plan
 
 Json = dict[str, Any]
-SECRETS = {"acme_eab_key": "swarm.http.acme.eab_secret", "acme_dns_options": "swarm.http.acme.dns_secret"}
+SECRETS = {
+    "acme_eab_key": "swarm.http.acme.eab_secret",
+    "acme_dns_options": "swarm.http.acme.dns_secret",
+    "notify": "swarm.notify.secret",
+}
 """The options that are stored as secrets, each with the label that names its secret."""
-KEPT = ("swarm.limits.", "swarm.http.", "swarm.volumes.")
+KEPT = ("swarm.limits.", "swarm.http.", "swarm.notify.", "swarm.volumes.")
 """Prefixes of the labels that hold settings. The option `labels` does not remove them."""
 
 
@@ -44,6 +48,8 @@ SETTINGS = {
     "trusted_proxies": Setting("swarm.http.trusted_proxies", "list"),
     "proxy_protocol": Setting("swarm.http.proxy_protocol", "bool", ("", "on")),
     "access_log": Setting("swarm.http.access_log", "bool", ("", "on")),
+    "notify_after": Setting("swarm.notify.after"),
+    "notify_name": Setting("swarm.notify.name"),
     "managed_volumes": Setting("swarm.volumes", "bool", ("", "managed")),
     "keep_moved_volumes": Setting("swarm.volumes.keep_old"),
 }
@@ -67,6 +73,8 @@ def secret_texts(params: Json) -> dict[str, str]:
             if not isinstance(value, (str, int, float)) or len(str(value).strip().splitlines()) != 1:
                 raise ValueError(f"acme_dns_options: {name} must be one line of text")
         texts["acme_dns_options"] = "".join(f"{name}={str(options[name]).strip()}\n" for name in sorted(options))
+    if params["notify"] is not None:
+        texts["notify"] = "".join(f"{line}\n" for line in params["notify"])
     return texts
 
 

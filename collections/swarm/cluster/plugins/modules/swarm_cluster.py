@@ -256,6 +256,23 @@ options:
       - Whether the routers log each request to the journal of C(swarm-router.service).
     type: bool
     version_added: 0.5.0
+  notify:
+    description:
+      - The addresses that are told about problems, as Apprise writes them, and optionally C(heartbeat=URL). They are
+        stored as the secret C(notify_vN). Empty means none.
+    type: list
+    elements: str
+    version_added: 0.6.0
+  notify_after:
+    description:
+      - How long a problem must last before it is sent, and how long it must be gone. Empty means C(2m).
+    type: str
+    version_added: 0.6.0
+  notify_name:
+    description:
+      - The cluster's name in the title of each notification. Empty means C(swarm).
+    type: str
+    version_added: 0.6.0
   managed_volumes:
     description:
       - Whether new services get the label C(swarm.volumes=managed) if they have one replica or a volume for each slot.
@@ -549,6 +566,7 @@ def main():
             **label_settings.SPEC,
             "acme_eab_key": {"type": "str", "no_log": True},
             "acme_dns_options": {"type": "dict", "no_log": True},
+            "notify": {"type": "list", "elements": "str", "no_log": True},
             "wait_timeout": {"type": "int", "default": 60},
         },
         required_by={"signing_ca_key": "signing_ca_cert"},

@@ -1,0 +1,65 @@
+"""Reads and checks the settings of notifications."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.notify_settings import (
+    PREFIX,
+    SECRET,
+    NotifySettings,
+    ReceiverAddress,
+    read_addresses,
+    read_settings,
+)
+from swarm_agent.model.objects import Secret
+from swarm_agent.store.view import Reader
+
+from . import levels
+from .route_labels import refusing, secret_text
+
+
+def _ours(labels: Mapping[str, str]) -> dict[str, str]:
+    return {name: text for name, text in labels.items() if name.startswith(PREFIX)}
+
+
+def _stored(view: Reader) -> dict[str, str]:
+    cluster = view.cluster()
+    return _ours(cluster.spec.labels) if cluster is not None else {}
+
+
+def _read(view: Reader, labels: Mapping[str, str]) -> tuple[NotifySettings, list[ReceiverAddress]]:
+    settings = read_settings(labels)
+    if not settings.secret:
+        return settings, []
+    if (secret := view.by_name(Secret, settings.secret)) is None:
+        raise ValueError(f"label {SECRET}: there is no secret of that name")
+    try:
+        return settings, read_addresses(secret_text(secret))
+    except ValueError as error:
+        raise ValueError(f"secret {secret.spec.name}: {error}") from None
+
+
+def configured(view: Reader) -> tuple[NotifySettings, list[ReceiverAddress]]:
+    """Raises ValueError for labels that `swarm init` or an older leader stored unchecked."""
+    labels = _stored(view)
+    if labels and levels.current(view) < V0_6:
+        raise ValueError(f"they need feature level {V0_6}; upgrade all hosts")
+    return _read(view, labels)
+
+
+def check_settings(view: Reader, labels: Mapping[str, str]) -> list[ReceiverAddress]:
+    """Check the cluster's new labels. Returns the addresses if the settings change. Raises ClusterError."""
+    if _ours(labels) in ({}, _stored(view)):
+        return []
+    levels.require(view, V0_6, "a notification")
+    with refusing():
+        return _read(view, labels)[1]
+
+
+def check_unused(view: Reader, secret: Secret) -> None:
+    """Raise InvalidArgument if the secret has the addresses."""
+    if _stored(view).get(SECRET, "").lower() == secret.spec.name.lower():
+        raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the cluster (label {SECRET})")

@@ -1,0 +1,76 @@
+"""Writes the message that a receiver is owed. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from swarm_agent.model.notifications import Alert
+from swarm_agent.model.words import counted
+
+MAX_NAMES = 5  # of alerts that read alike
+
+_REMEDIES = {
+    "cluster": "Start the managers that are down. If most are lost for good, see the manual's page on hosts.",
+    "node": "Start the host, or repair its network. If it is lost for good, switch it off and run "
+    "`swarm volume recover {}`, then `swarm host remove {}`.",
+    "service": "Run `swarm explain {}`.",
+    "volume": "Run `swarm volume inspect {}`.",
+    "backup": "Remove the cause, then run `swarm volume backup {}`.",
+    "route": "Run `swarm route ls`.",
+    "notification": "Check the address with `swarm notify test`.",
+    "many": "Run `swarm status`.",
+}
+"""The next step, by kind. The other kinds have it in their reason."""
+
+
+class Letter(NamedTuple):
+    """`kind`: info, success, warning or failure, as Apprise names them."""
+
+    title: str
+    body: str
+    kind: str = "info"
+
+
+def write(cluster: str, alerts: Iterable[Alert]) -> Letter:
+    """At least one alert must be unsent or have ended."""
+    ordered = sorted(alerts, key=lambda one: (one.kind != "node", one.severity != "bad"))
+    new = [one for one in ordered if not one.sent and not one.ended]
+    ended = [one for one in ordered if one.ended]
+    parts = list(map(_paragraph, _alike(new + ended)))
+    first, *others = new or ended
+    more = f" (and {len(others)} more)" if others else ""
+    if standing := len(ordered) - len(new) - len(ended):
+        parts.append(f"{counted(standing, 'earlier problem is', 'earlier problems are')} open; see `swarm status`.")
+    title = f"[{cluster}] {'' if new else 'Ended: '}{first.name}: {first.text}{more}"
+    kind = "success" if not new else "failure" if first.severity == "bad" else "warning"
+    return Letter(_line(title), "\n\n".join(parts), kind)
+
+
+def _alike(alerts: Iterable[Alert]) -> Iterator[list[Alert]]:
+    """A failing router affects all routes in the same way."""
+    groups: dict[tuple[str, ...], list[Alert]] = {}
+    for one in alerts:
+        name = "" if one.kind == "route" else one.name
+        groups.setdefault((name, one.text, one.reason, one.raised, one.ended), []).append(one)
+    return iter(groups.values())
+
+
+def _paragraph(alike: Sequence[Alert]) -> str:
+    first, names = alike[0], list(dict.fromkeys(one.name for one in alike))
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    head = f"{', '.join(names[:MAX_NAMES])}{more}: {first.text}"
+    if first.ended:
+        lines = [f"Ended: {head}", first.reason, f"Noticed at {_minute(first.raised)}, over by {_minute(first.ended)}."]
+    else:
+        lines = [head, first.reason, _REMEDIES.get(first.kind, "").replace("{}", shlex.quote(first.name))]
+    return "\n".join(map(_line, filter(None, lines)))
+
+
+def _minute(stamp: str) -> str:
+    return f"{stamp[:16].replace('T', ' ')} UTC"
+
+
+def _line(text: str) -> str:
+    return "".join(letter if letter.isprintable() else " " for letter in text)

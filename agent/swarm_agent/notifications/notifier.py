@@ -1,0 +1,199 @@
+"""The loop that sends notifications. Every manager runs it, because a lost quorum leaves no leader to report it.
+
+The leader stores an alert before it sends it, and marks it afterwards. So a message is repeated only if the leader is
+lost between the two. Each receiver has its own task, and none waits for another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from swarm_agent.background import end
+from swarm_agent.manager.control.notifications import configured
+from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model import times
+from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.notifications import AlertReceiver
+from swarm_agent.model.notify_settings import NotifySettings, ReceiverAddress
+from swarm_agent.model.objects import Cluster, FeatureLevel, Node
+from swarm_agent.overview.notifications import KIND
+from swarm_agent.overview.schema import Problem
+from swarm_agent.overview.services import host_name
+from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import View
+
+from . import sending
+from .alerts import Alerts, AlertWatch, delivered, is_owed, key_of
+from .letters import Letter, write
+from .redaction import Redactor
+
+log = logging.getLogger(__name__)
+
+LOOK_EVERY, BEAT_EVERY = 10.0, 60.0
+FIRST_RETRY, LAST_RETRY = 10.0, 600.0
+PAUSE_FACTOR = 50  # the search for problems may use 1/50 of the time
+
+Send = Callable[[ReceiverAddress, Letter | None], Awaitable[str]]
+
+
+class NotifyingManager(Protocol):
+    store: Store
+    node_id: str
+    liveness: Callable[[str], bool | None]
+
+    @property
+    def is_leader(self) -> bool: ...
+    @property
+    def leader_addr(self) -> str: ...
+
+
+@dataclass
+class _Outlet:
+    """This manager's dealings with one address."""
+
+    task: asyncio.Task[None] | None = None
+    not_before: float = 0.0
+    pause: float = FIRST_RETRY
+    quorum: Alerts = field(default_factory=dict)  # the store cannot take these
+
+
+class Notifier(SingleLoop):
+    NAME = "notifications"
+    KINDS = (Cluster, FeatureLevel)
+
+    def __init__(self, manager: NotifyingManager, send: Send = sending.send) -> None:
+        super().__init__(manager.store, retry=LOOK_EVERY)
+        self._manager, self._send = manager, send
+        self._settings = NotifySettings()
+        self._outlets: dict[str, _Outlet] = {}
+        self._watch: AlertWatch | None = None  # while this manager leads
+        self._quorum = AlertWatch()
+
+    async def stop(self) -> None:
+        await super().stop()
+        await end(*(outlet.task for outlet in self._outlets.values()))
+
+    async def reconcile(self) -> None:
+        view, now = self._store.view(), asyncio.get_running_loop().time()
+        try:
+            self._settings, addresses = configured(view)
+        except ValueError:  # the page shows it
+            addresses = []
+        await self._keep_only({one.id for one in addresses})
+        if not addresses:
+            self.every, self._watch, self._quorum = None, None, AlertWatch()
+            return
+        spent = await self._look(view, now)
+        self.every = max(min(LOOK_EVERY, self._settings.after / 4), spent * PAUSE_FACTOR)
+        for address in addresses:
+            outlet = self._outlets.setdefault(address.id, _Outlet())
+            if outlet.task is None or outlet.task.done():
+                outlet.task = asyncio.create_task(self._serve(address, outlet, addresses), name=address.name)
+
+    async def _keep_only(self, ids: set[str]) -> None:
+        def forget(tx: Tx) -> None:
+            for id_ in {one.id for one in tx.all(AlertReceiver)} - ids:
+                tx.delete(AlertReceiver, id_)
+
+        await end(*(self._outlets.pop(id_).task for id_ in self._outlets.keys() - ids))
+        if self._manager.is_leader and any(one.id not in ids for one in self._store.view().all(AlertReceiver)):
+            await self._store.update(forget)
+
+    async def _look(self, view: View, now: float) -> float:
+        """Show the watches the current problems. Returns the processor time that their search took."""
+        alerted = [key for outlet in self._outlets.values() for key in outlet.quorum]
+        self._quorum.see(self._without_leader(view, has_told=bool(alerted)), alerted, now, self._settings.after)
+        if not self._manager.is_leader:
+            self._watch = None
+            return 0.0
+        tracker, spent, began = OverviewTracker(""), 0.0, time.thread_time()
+        for _ in tracker.load_summary(view, now=time.time_ns(), has_leader=True):
+            spent += time.thread_time() - began
+            await asyncio.sleep(0)
+            began = time.thread_time()
+        self._watch = self._watch or AlertWatch()
+        alerted = [key for one in view.all(AlertReceiver) for key in one.alerts]
+        self._watch.see(tracker.single_problems(), alerted, now, self._settings.after)
+        return spent + time.thread_time() - began
+
+    def _without_leader(self, view: View, *, has_told: bool) -> list[Problem]:
+        """Of the managers that reach each other, the one with the lowest id reports it."""
+        if self._manager.leader_addr:
+            return []
+        own, managers = self._manager.node_id, {node.id for node in view.find(Node, manages="yes")}
+        reached = {own, *filter(self._manager.liveness, managers)}
+        if own != min(reached) and not has_told:
+            return []
+        missing = ", ".join(sorted(host_name(view, id_) for id_ in managers - reached))
+        reason = (
+            f"{f'it does not reach {missing}; ' if missing else ''}a quorum needs {len(managers) // 2 + 1} of "
+            f"{len(managers)} managers. Without one, tasks run on, but none is replaced and nothing can be changed"
+        )
+        text = "this manager has lost the quorum"
+        return [Problem(kind="cluster", id="", name=host_name(view, own), text=text, reason=reason, severity="bad")]
+
+    async def _serve(self, address: ReceiverAddress, outlet: _Outlet, everyone: Sequence[ReceiverAddress]) -> None:
+        try:
+            if address.is_heartbeat:
+                await self._beat(address, outlet, everyone)
+            else:
+                await self._tell_quorum(address, outlet)
+                await self._tell_problems(address, outlet)
+        except ClusterError as error:
+            log.info("notifications to %s: postponed: %s", address.name, error)
+
+    async def _beat(self, address: ReceiverAddress, outlet: _Outlet, everyone: Sequence[ReceiverAddress]) -> None:
+        """The heartbeat stops when all receivers fail, because nobody else could report that."""
+        errors = [self._stored(one).error for one in everyone if not one.is_heartbeat]
+        if self._manager.is_leader and _is_free(outlet) and not (errors and all(errors)):
+            outlet.not_before = asyncio.get_running_loop().time() + BEAT_EVERY
+            await self._save(address, {}, await self._send(address, None))
+
+    async def _tell_quorum(self, address: ReceiverAddress, outlet: _Outlet) -> None:
+        """It keeps no backlog. A manager that could reach nobody was cut off, and the leader has reported that."""
+        alerts = self._quorum.advance(outlet.quorum, times.now(), str)
+        if is_owed(alerts) and _is_free(outlet) and not await self._attempt(address, outlet, alerts):
+            outlet.quorum = delivered(alerts)
+
+    async def _tell_problems(self, address: ReceiverAddress, outlet: _Outlet) -> None:
+        if (watch := self._watch) is None:
+            return
+        await self._store.read()  # a new leader may not have applied its predecessor's last entries yet
+        stored = self._stored(address)
+        alerts = watch.advance(stored.alerts, times.now(), Redactor(self._store.view()), key_of(KIND, address.id))
+        await self._save(address, alerts, stored.error if is_owed(alerts) else "")
+        if is_owed(alerts) and _is_free(outlet):
+            error = await self._attempt(address, outlet, alerts)
+            await self._save(address, alerts if error else delivered(alerts), error)
+
+    async def _attempt(self, address: ReceiverAddress, outlet: _Outlet, alerts: Alerts) -> str:
+        letter = write(self._settings.name, alerts.values())
+        if error := await self._send(address, letter):
+            log.warning("cannot notify %s: %s; retrying in %.0f s", address.name, error, outlet.pause)
+            outlet.not_before = asyncio.get_running_loop().time() + outlet.pause
+        else:
+            log.info("notified %s: %s", address.name, letter.title)
+        outlet.pause = min(2 * outlet.pause, LAST_RETRY) if error else FIRST_RETRY
+        return error
+
+    def _stored(self, address: ReceiverAddress) -> AlertReceiver:
+        return self._store.view().get(AlertReceiver, address.id) or AlertReceiver(id=address.id)
+
+    async def _save(self, address: ReceiverAddress, alerts: Alerts, error: str) -> None:
+        stored = self._stored(address)
+        if (changed := replace(stored, alerts=alerts, error=error)) != stored:
+            await self._store.update(partial(Tx.update if stored.version.index else Tx.create, obj=changed))
+
+
+def _is_free(outlet: _Outlet) -> bool:
+    return asyncio.get_running_loop().time() >= outlet.not_before

@@ -3,7 +3,7 @@
     swarm.task.*    how its containers are created (devices, privileged, shm_size, runtime, gpus, socket) and
                     when they start (depends_on, start_within), and which names they see (compose, links)
     swarm.job.*     when a job runs (cron, missed, overlap)
-    swarm.update.*  how it is updated (place_within)
+    swarm.update.*  how it is updated (place_within, max_down)
     swarm.publish.* where its published ports are open (addresses, ports, nodes)
     swarm.rebalance whether it may be moved for balance ("off")
 
@@ -41,6 +41,7 @@ CRON = "swarm.job.cron"
 MISSED = "swarm.job.missed"
 OVERLAP = "swarm.job.overlap"
 PLACE_WITHIN = "swarm.update.place_within"
+MAX_DOWN = "swarm.update.max_down"
 PUBLISH_ADDRESSES = "swarm.publish.addresses"
 PUBLISH_PORTS = "swarm.publish.ports"
 PUBLISH_NODES = "swarm.publish.nodes"
@@ -55,7 +56,7 @@ PLACE_WITHIN_DEFAULT = 15 * 60 * SECOND
 START_WITHIN_COMPOSE = 3 * 60 * SECOND
 """Long enough for a database's first start, and short enough for a rollback within a deployment's five minutes."""
 
-SINCE_V0_6 = (COMPOSE, LINKS, START_WITHIN, PUBLISH_PORTS)
+SINCE_V0_6 = (COMPOSE, LINKS, START_WITHIN, MAX_DOWN, PUBLISH_PORTS)
 """Older agents would ignore these labels."""
 
 BoundPort = tuple[int, int, str]
@@ -109,6 +110,12 @@ def read_bool(text: str) -> bool:
     if word not in ("true", "false", "1", "0", "yes", "no"):
         raise ValueError(f"{text!r} is neither true nor false")
     return word in ("true", "1", "yes")
+
+
+def read_count(text: str) -> int:
+    if not re.fullmatch(r"[1-9][0-9]{0,5}", text.strip()):
+        raise ValueError(f"{text!r} is not a number from 1 to 999999")
+    return int(text)
 
 
 def read_size(text: str) -> int:
@@ -249,6 +256,7 @@ _READERS: dict[str, Callable[[str], Any]] = {
     MISSED: _one_of("run", "skip"),
     OVERLAP: _one_of("skip", "replace"),
     PLACE_WITHIN: read_duration,
+    MAX_DOWN: read_count,
     PUBLISH_ADDRESSES: read_addresses,
     PUBLISH_PORTS: read_bound_ports,
     PUBLISH_NODES: read_nodes,
@@ -337,6 +345,11 @@ def start_within(labels: Mapping[str, str]) -> int:
 def place_within(labels: Mapping[str, str]) -> int:
     """Nanoseconds that an update waits for a node to place a task on. 0 means forever, as in Swarm."""
     return _read(labels, PLACE_WITHIN, PLACE_WITHIN_DEFAULT)
+
+
+def max_down(labels: Mapping[str, str]) -> int:
+    """How many slots with volumes of their own may be down before drains and updates wait."""
+    return _read(labels, MAX_DOWN, 1)
 
 
 def publish_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:

@@ -128,7 +128,7 @@ class Orchestrator:
 
     def _matters(self, old: Task, new: Task) -> bool:
         """Whether a task change can affect the plan. Progress from ASSIGNED to RUNNING matters only for replacement
-        tasks."""
+        tasks, and for those with volumes, which other slots may wait for."""
         if old.desired_state is not new.desired_state:
             return True
         if old.node_id != new.node_id and evicts_tasks(self._store.view().get(Node, new.node_id)):
@@ -140,7 +140,7 @@ class Orchestrator:
             return service is not None and DEPENDS_ON in service.spec.labels
         if old.status.state is new.status.state:
             return False
-        return has_ended(new) or (is_running(new) and (bool(new.update) or new.cause not in _FILLING))
+        return has_ended(new) or (is_running(new) and (bool(new.update or new.claims) or new.cause not in _FILLING))
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
         if new is not None and affects_placement(old, new):

@@ -10,7 +10,7 @@ continues where the old one stopped. Tasks that wait for other services start he
 Unlike in Swarm, a drain is start-first if the service's update order is start-first (moby #34139).
 
 A task with managed volumes starts only when no rival can run, however long that takes. On a drained node, it runs until
-the move of its volumes stops it (volumes.py).
+the move of its volumes stops it (volumes.py), and while its service cannot spare the slot (slots.py).
 """
 
 from __future__ import annotations
@@ -42,6 +42,7 @@ from swarm_agent.model.times import rfc3339
 from .attempts import should_restart
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .service_plan import ServicePlan
+from .slots import why_needed
 from .tasks import Cause, age_order, created_ns, is_waiting, restart_ns
 from .volumes import awaits_move, has_rival, is_bound, loses_volume
 
@@ -200,7 +201,7 @@ def _follow_volume(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
 
 
 def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
-    if awaits_move(plan, task):
+    if awaits_move(plan, task) or why_needed(plan.tx, plan.service, [task]):
         return
     start_first = (
         plan.mode is Mode.REPLICATED

@@ -24,6 +24,7 @@ replaces it stop-first (stop_first.py).
 No slot starts while a dependency is unmet (dependencies.py). A job that has failed for good fails the update.
 
 Tasks with managed volumes are always replaced stop-first, and not while a volume would keep the new task waiting.
+A service with a volume for each slot also waits for its other slots (slots.py).
 """
 
 from __future__ import annotations
@@ -54,6 +55,7 @@ from .attempts import has_done_its_work
 from .defaults import update_config
 from .dependencies import Wait
 from .service_plan import ServicePlan
+from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
 from .volumes import replaces_in_place, update_obstacle
@@ -134,6 +136,9 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     wait = wait or update_obstacle(plan, (task for key in starting for task in slots[key])) or None
     if wait is None:
         for key in plan.while_room(starting):
+            if reason := why_needed(plan.tx, plan.service, slots[key], at_least=parallelism):
+                wait = f"{WAITING}another slot: {reason}"
+                break
             _start(plan, slots[key], update_id, config.order)
     status = _annotate(plan, status, wait, _make_way(plan, slots, made) if stuck and wait is None else "")
     if waiting or busy or wait or status.state not in ACTIVE:

@@ -12,6 +12,7 @@ from typing import Any
 from .backups import BackupState
 from .certificates import Certificate, Issuers
 from .deployments import Deployment, KeptService, Retired
+from .image_copies import ImageRecord
 from .notifications import AlertReceiver
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
 from .routes import RouterState, is_router, routing
@@ -109,6 +110,7 @@ KINDS: dict[Kind, Traits] = {
         listed=False,
     ),
     Retired: Traits(listed=False),
+    ImageRecord: Traits(indexes={"node_id": lambda record: tuple(record.keepers)}, listed=False),
     AlertReceiver: Traits(listed=False),
     Certificate: Traits(),
     Issuers: Traits(listed=False),

@@ -249,6 +249,14 @@ class AgentDescription(Object, frozen=True):
     feature_level: int = 0
 
 
+class DiskShortage(Object, frozen=True):
+    """The disk of the folder `path` has little of a `resource` left, or with `full` next to nothing (disks.py)."""
+
+    path: str = ""
+    resource: str = ""
+    full: bool = False
+
+
 class NodeDescription(Object, frozen=True):
     hostname: str = ""
     platform: Platform = always(Platform)
@@ -256,6 +264,7 @@ class NodeDescription(Object, frozen=True):
     engine: EngineDescription = always(EngineDescription)
     tls_info: NodeTLSInfo = always(NodeTLSInfo)
     agent: AgentDescription | None = None
+    short_disks: list[DiskShortage] = []
 
 
 class NodeStatus(Object, frozen=True):

@@ -14,6 +14,7 @@ import msgspec
 from . import levels
 from .backup_messages import BackupOrders, BackupReport
 from .host_use import HostUse
+from .image_copies import ImageOrders, ImageReport
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
 from .routes import RouterNews, Routes
@@ -183,8 +184,19 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews | BackupReport
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders | Routes | BackupOrders
+FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews | BackupReport | ImageReport
+ToNode = (
+    Welcome
+    | Assignments
+    | OpenStream
+    | GetImage
+    | NotWelcome
+    | Challenge
+    | VolumeOrders
+    | Routes
+    | BackupOrders
+    | ImageOrders
+)
 
 encode_message = msgspec.msgpack.Encoder().encode
 

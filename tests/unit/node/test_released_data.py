@@ -92,7 +92,7 @@ def test_every_recorded_release_is_tested_and_has_every_kind(release):
     assert {path.name for path in DATA.iterdir()} == LEVELS.keys()
     expected = BY_NAME.keys() if LEVELS[release.name] >= V0_5 else FIRST_KINDS
     expected = set(expected) - (
-        set() if LEVELS[release.name] > V0_5 else {"deployment", "kept service", "retired", "alert receiver"}
+        set() if LEVELS[release.name] > V0_5 else {"deployment", "kept service", "retired", "image", "alert receiver"}
     )
     assert expected <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
 

@@ -1,0 +1,1 @@
+"""Keeps two spares of each needed image that no registry has (model/image_copies.py)."""

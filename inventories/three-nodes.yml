@@ -17,6 +17,7 @@ all:
     # swarm_backup_folders: ["/var/backups", "/mnt"]
     # swarm_unlock_key: ""
     # swarm_router: false
+    # swarm_router_address: ""
     # swarm_router_firewall: true
     # swarm_router_notice: 0
     # swarm_certificates_root_cert: ""

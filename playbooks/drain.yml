@@ -30,6 +30,7 @@
       swarm.cluster.swarm_ready:
         nodes: "{{ [target_node.id] if swarm_availability == 'active' else [] }}"
         managers: false
+        drained_slots: true
         services: "{{ drain_checks_services | default(true) }}"
         wait_timeout: "{{ swarm_drain_timeout | int }}"
       when: not ansible_check_mode

@@ -22,6 +22,21 @@
   become: true
   gather_facts: false
   tasks:
+    - name: Check that one router holds the floating address
+      swarm.cluster.swarm_ready:
+        nodes: []
+        managers: false
+        services: false
+        floating_addresses: "{{ form_floating }}"
+        wait_timeout: 60
+      delegate_to: "{{ cluster_plan.seed }}"
+      run_once: true
+      when: form_floating | length > 0
+      vars:
+        form_floating: >-
+          {{ ansible_play_hosts | map('extract', hostvars, 'ansible_facts')
+             | map(attribute='swarm_host.floating.wanted', default='') | select | unique | list }}
+
     - name: Read the cluster
       swarm.cluster.swarm_info:
         services: true

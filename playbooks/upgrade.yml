@@ -55,8 +55,9 @@
     - role: swarm
   vars: &upgrade_vars
     upgrade_asked: "{{ groups['swarm_answering'] | difference([inventory_hostname]) | first | default(inventory_hostname) }}"
-    # Only site.yml turns a router on or off.
+    # Only site.yml turns a router or its floating address on or off.
     agent_router: "{{ ansible_facts['swarm_host']['has_router'] }}"
+    agent_router_address: "{{ ansible_facts['swarm_host']['floating']['installed'] | default('') }}"
     upgrade_node: "{{ ansible_facts['swarm_host']['hostname'] }}"
   tasks:
     - name: Upgrade the host

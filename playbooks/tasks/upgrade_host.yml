@@ -70,6 +70,7 @@
   swarm.cluster.swarm_ready:
     nodes: ["{{ upgrade_node }}"]
     routers: true
+    drained_slots: true
     ignore_services: "{{ swarm_upgrade_ignore_services }}"
     wait_timeout: "{{ swarm_upgrade_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"
@@ -80,7 +81,16 @@
     availability: active
     labels_to_remove: [swarm.cluster.upgrade]
   delegate_to: "{{ upgrade_asked }}"
+  register: upgrade_activated
   when: upgrade_drained is changed or 'swarm.cluster.upgrade' in upgrade_before.nodes[0].Spec.Labels | default({})
+
+- name: Wait for the slots whose volumes have stayed on the node
+  swarm.cluster.swarm_ready:
+    nodes: ["{{ upgrade_node }}"]
+    ignore_services: "{{ swarm_upgrade_ignore_services }}"
+    wait_timeout: "{{ swarm_upgrade_timeout | int }}"
+  delegate_to: "{{ upgrade_asked }}"
+  when: upgrade_activated is not skipped
 
 - name: Let the router's health address pass again
   swarm.cluster.swarm_node:

@@ -119,6 +119,9 @@ class Plane:
     def welcome(self, message):
         self.welcomes.append(message)
 
+    def liveness(self, node_id):
+        return node_id in self.tables.hosts
+
     async def tables_in_kernel(self, timeout):
         return self.tables
 

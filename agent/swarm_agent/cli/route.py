@@ -65,7 +65,10 @@ def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         problems = [text for route in found.routes for text in route.problems]
         warnings = [f"warning: {text}" for route in found.routes for text in route.warnings]
         proxies = [f"all other names on port {one.published} go to {one.service_name}" for one in found.own_proxies]
-        if notes := dict.fromkeys(proxies + problems + warnings):
+        floating = [
+            one.problem or f"the floating address {one.address} is on {one.holders[0]}" for one in found.floating
+        ]
+        if notes := dict.fromkeys(floating + proxies + problems + warnings):
             console.print("", *notes, sep="\n", soft_wrap=True)
     if name and any(route.state != "ready" for route in found.routes):
         raise CommandError(f"{name} is not ready")

@@ -193,7 +193,7 @@ def interfaces() -> list[Interface]:
         up = [link for link in links.links(kernel) if link.up]
         found: dict[int, list[Address]] = {link.index: [] for link in up}
         for address in links.addresses(kernel):
-            if address.link in found:
+            if address.link in found and not address.floats:
                 found[address.link].append(ipaddress.ip_address(address.address))
     return [Interface(link.name, tuple(found[link.index]), link.loopback) for link in up]
 
@@ -210,12 +210,14 @@ def is_here(address: str) -> bool:
 
 
 def source_address(remote: str) -> str:
-    """The local source address of packets to `remote` (host:port); "" when there is no route."""
+    """The local source address of packets to `remote` (host:port); "" without a route or an own address."""
     host, port = split_host_port(remote)
     try:
         family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:
             probe.connect(target)
-            return str(probe.getsockname()[0])
+            source = str(probe.getsockname()[0])
+        with NetlinkSocket() as kernel:
+            return "" if source in {one.address for one in links.addresses(kernel) if one.floats} else source
     except OSError:
         return ""

@@ -19,6 +19,7 @@ Tasks are not in the table: routers learn them from gossip.
 
 from __future__ import annotations
 
+import enum
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -353,6 +354,19 @@ class RouteTable(Object, frozen=True):
     stopped: tuple[str, ...] = ()  # ids of the services with no replicas; their requests do not wait for a task
 
 
+class FloatingState(enum.StrEnum):
+    HOLDS = "holds"
+    STANDBY = "standby"
+    STOPPED = "stopped"  # keepalived does not run
+
+
+class FloatingAddress(Object, frozen=True):
+    """One router's share in a floating address."""
+
+    address: str
+    state: FloatingState
+
+
 class RouterReport(Object, frozen=True):
     """A router's complete state. It is sent at the start of a session and when it changes. Managers store it."""
 
@@ -360,6 +374,7 @@ class RouterReport(Object, frozen=True):
     error: str = ""  # why the proxy does not run, or does not serve the latest table
     version: str = ""  # the proxy's
     problems: dict[str, str] = {}  # by `TaskListener.key`: why running tasks serve no requests
+    floating: FloatingAddress | None = None
 
 
 class Routes(SessionMessage, frozen=True, tag="routes"):
@@ -423,9 +438,19 @@ class RouterStatus(Object, frozen=True):
     error: str = always(str)
 
 
+class FloatingStatus(Object, frozen=True):
+    """A floating address, with the hostnames of the routers that are up and hold it, or could."""
+
+    address: str = always(str)
+    holders: list[str] = always(list)
+    standby: list[str] = always(list)
+    problem: str = always(str)
+
+
 class RouteList(Object, frozen=True):
     """Routes by name and path, and routers by hostname."""
 
     routes: list[RouteStatus] = always(list)
     routers: list[RouterStatus] = always(list)
     own_proxies: list[OwnProxy] = []
+    floating: list[FloatingStatus] = []

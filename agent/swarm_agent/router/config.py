@@ -233,6 +233,7 @@ class Frame:
             "option dontlognull",
             f"log-format '{_LOG_FORMAT.replace('SCOPE', self._scope)}'",
             "http-request set-var(txn.path) path",
+            f"http-request set-log-level silent if {{ src 127.0.0.1 }} {{ path {HEALTH_PATH} }}",  # keepalived's check
         ]
 
     @property

@@ -24,12 +24,13 @@ from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.dataplane.consumers import Consumers, Subscription
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Node
-from swarm_agent.model.routes import RouterReport, RouteTable
+from swarm_agent.model.routes import FloatingAddress, RouterReport, RouteTable
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
 
 from . import connections, syntax
 from .config import Site
+from .floating import FloatingWatch, has_majority
 from .plan import Plan, plan
 from .proxy import Proxy, ProxyError
 from .sealed import SealedFile
@@ -49,6 +50,8 @@ class Plane(Protocol):
     consumers: Consumers
 
     def welcome(self, message: Welcome) -> None: ...
+
+    def liveness(self, node_id: str) -> bool | None: ...
 
     async def tables_in_kernel(self, timeout: float) -> NetworkTables | None: ...
 
@@ -95,6 +98,9 @@ class Router:
         self._plan: Plan | None = None
         self._port_tests = connections.PortTests()
         self._report = RouterReport()
+        self._floating_watch = FloatingWatch()
+        self._floating: FloatingAddress | None = None
+        self._floating_due = 0.0
         self._wake = asyncio.Event()
         self._busy = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -198,6 +204,7 @@ class Router:
             await _abort_dead(before, tables)
         await self._seal(table, self._welcome)  # first, so that a reported table survives a restart
         await self._read_failures()
+        await self._watch_floating(tables)
         self._set_report(error)
         if not any(task.get_name() == "router-ports" for task in self._tasks):
             spawn(self._tasks, self._port_tests.run(wanted.servers, self._proxy.failures.is_suspect), "router-ports")
@@ -208,6 +215,18 @@ class Router:
             async with self._busy:
                 with contextlib.suppress(OSError):  # the next round reports it
                     await self._proxy.read_failures()
+
+    async def _watch_floating(self, tables: NetworkTables) -> None:
+        if time.monotonic() < self._floating_due:
+            return
+        self._floating_due = time.monotonic() + PERIOD / 2
+        managers = self._welcome.managers if self._welcome is not None else []
+        is_connected = has_majority([self._plane.liveness(manager.node_id) for manager in managers])
+        misses_hosts = len(tables.hosts) < len(tables.members)
+        try:
+            self._floating = await asyncio.to_thread(self._floating_watch.look, is_connected, misses_hosts)
+        except OSError as error:
+            _warn_once(f"cannot look after the floating address: {error}")
 
     def _planned(self, table: RouteTable, tables: NetworkTables) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
@@ -228,7 +247,9 @@ class Router:
             log.log(logging.ERROR if error else logging.INFO, "router: %s", error or "HAProxy serves the routes")
         process = self._proxy.process
         digest, version = self._proxy.digest, process.version if process else ""
-        self._report = RouterReport(digest=digest, error=error, version=version, problems=self._problems())
+        self._report = RouterReport(
+            digest=digest, error=error, version=version, problems=self._problems(), floating=self._floating
+        )
         self._publish(self._report)
 
     def _problems(self) -> dict[str, str]:

@@ -20,7 +20,7 @@ _NEW = """\
 all:
   vars:
     swarm_router: {router}  # whether the hosts serve HTTP and HTTPS on the ports 80 and 443
-    ansible_python_interpreter: auto_silent
+{address}    ansible_python_interpreter: auto_silent
 
 # Use an odd number of managers: three tolerate one failure, five tolerate two.
 managers:
@@ -31,9 +31,10 @@ workers:
 """
 
 
-def new(name: str, router: bool) -> str:
+def new(name: str, router: bool, address: str | None = None) -> str:
     """Return an inventory without hosts."""
-    return _NEW.format(name=name, router=str(router).lower())
+    line = f"    swarm_router_address: {address}  # it moves to a router that works\n" if address else ""
+    return _NEW.format(name=name, address=line, router=str(router).lower())
 
 
 def with_host(text: str, group: str, name: str, variables: Mapping[str, str | int]) -> str:

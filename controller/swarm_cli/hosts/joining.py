@@ -9,9 +9,11 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 from dataclasses import replace
 from pathlib import Path
 
+from ansible_collections.swarm.cluster.plugins.module_utils import router_vrrp
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
 from swarm_cli import clusters
@@ -30,6 +32,7 @@ def init(
     addresses: list[str],
     managers: int | None,
     no_router: bool,
+    router_address: str | None,
     inventory_only: bool,
     options: argparse.Namespace,
     output: Output,
@@ -47,11 +50,13 @@ def init(
         raise ClientError("name the servers, as in: swarm init root@192.0.2.11 root@192.0.2.12 root@192.0.2.13")
     if managers and managers > len(typed):
         raise ClientError(f"--managers {managers} needs at least {managers} servers")
+    if router_address is not None:
+        _check_router_address(router_address, no_router, cluster)
     with operate(cluster, output, "setting up the hosts") as operation:
         if exists:
             servers = _same_servers(operation, typed, bool(managers), no_router)
         else:
-            servers, _named = _enter(operation, inventory.new(cluster.name, router=not no_router), typed)
+            servers, _named = _enter(operation, inventory.new(cluster.name, not no_router, router_address), typed)
         if inventory_only:
             output.line(f"Edit {cluster.inventory}, then run: swarm init --cluster {cluster.name}")
             return
@@ -92,6 +97,23 @@ def _cluster_to_set_up(options: argparse.Namespace, has_servers: bool) -> Cluste
         raise ClientError("`swarm init` takes servers as arguments, and a name with --cluster; not --host or --context")
     cluster = clusters.load(options.cluster or os.environ.get("SWARM_CLUSTER") or clusters.current() or DEFAULT_NAME)
     return chosen(options) if cluster.managers and not has_servers else cluster
+
+
+def _check_router_address(address: str, no_router: bool, cluster: Cluster) -> None:
+    try:
+        router_vrrp.parse(address)
+    except ValueError as error:
+        raise ClientError(f"--router-address: {error}") from None
+    if no_router:
+        raise ClientError("--router-address needs routers; leave out --no-router")
+    setting = rf"(?m)^ *swarm_router_address: *[\"']?{re.escape(address)}\b"
+    if cluster.inventory.exists() and not (
+        cluster.inventory.is_file() and re.search(setting, cluster.inventory.read_text())
+    ):
+        raise ClientError(
+            f"the cluster {cluster.name} has an inventory. Set `swarm_router_address: {address}` in "
+            f"{cluster.inventory}, then run: swarm init --cluster {cluster.name}"
+        )
 
 
 def _same_servers(operation: Operation, typed: list[Server], with_roles: bool, no_router: bool) -> list[Server]:

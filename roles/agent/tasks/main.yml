@@ -3,6 +3,7 @@
 # - agent_check_only (or agent_only_look): in check mode, do not report a change. `agent_run.actions` lists what a real
 #   run would do.
 # - agent_router: whether the host has the router, instead of `swarm_router`.
+# - agent_router_address: its floating address, instead of `swarm_router_address`.
 # - agent_defer_restart: do not restart the agent of a host that is in a cluster. If a restart is needed,
 #   `agent_run.deferred` is true, and the role must run again on those hosts, one at a time.
 
@@ -34,6 +35,7 @@
     unit: "{{ agent_unit }}"
     page_unit: "{{ agent_page_unit if swarm_agent_page else '' }}"
     router_unit: "{{ agent_router_unit if agent_router | default(swarm_router) | bool else '' }}"
+    router_address: "{{ agent_router_address | default(swarm_router_address) or '' }}"
     router_firewall: "{{ swarm_router_firewall }}"
     context: "{{ swarm_engine_context }}"
     engine_root: "{{ swarm_engine_daemon_options['data-root'] | default(ansible_facts['swarm_host']['engine_root']) }}"

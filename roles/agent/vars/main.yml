@@ -67,7 +67,8 @@ agent_unit: |
   ProtectKernelModules=yes
   LockPersonality=yes
   MemoryDenyWriteExecute=yes
-  RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
+  # A router announces its floating address by ARP.
+  RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
   # `restic unlock` runs in a pid namespace, where it can signal no other process.
   RestrictNamespaces=net pid
   RestrictRealtime=yes

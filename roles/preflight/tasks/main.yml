@@ -7,6 +7,7 @@
     alone: "{{ groups['managers'] | default([]) | union(groups['workers'] | default([])) | length == 1 }}"
     manager: "{{ 'managers' in group_names }}"
     router: "{{ swarm_router }}"
+    router_address: "{{ swarm_router_address or '' }}"
     engine_options: "{{ swarm_engine_daemon_options }}"
     controller_time: "{{ '%s' | ansible.builtin.strftime }}"
 

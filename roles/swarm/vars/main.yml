@@ -93,10 +93,15 @@ swarm_variables:
       some. Each router gets the private keys of all names.
     type: bool
     default: false
+  swarm_router_address:
+    description: >-
+      A free IPv4 address in the routers' subnet. keepalived keeps it on a router that works, so point your names to it.
+    type: str
+    default: ""
   swarm_router_firewall:
     description: >-
       Whether to open a router's ports 80 and 443 in ufw and in firewalld's default zone. A port that has a rule is left
-      alone.
+      alone. It also admits VRRP for C(swarm_router_address).
     type: bool
     default: true
   swarm_router_notice:

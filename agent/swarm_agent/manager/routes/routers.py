@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.addresses import is_ipv4
 from swarm_agent.model.certificates import Issuers
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.routes import RouterNews, RouterReport, RouterState, is_router
@@ -38,6 +39,7 @@ def bounded(view: Reader, report: RouterReport) -> RouterReport:
         error=one_line(report.error, MAX_TEXT),
         version=one_line(report.version, 64),
         problems={id_: one_line(text, MAX_TEXT) for id_, text in itertools.islice(known, MAX_PROBLEMS)},
+        floating=report.floating if report.floating is not None and is_ipv4(report.floating.address) else None,
     )
 
 

@@ -24,6 +24,7 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
 
+from .floating import floating_addresses
 from .schedule import DAY, account_digest, is_held_back
 from .table import id_of, is_too_new, own_proxies, route_table, wants_tasks
 
@@ -216,7 +217,7 @@ def route_list(view: Reader, now: int) -> RouteList:
     facts = RouteFacts(view, now)
     found = [route for service, _ in routed(view) for route in facts.of_service(service)]
     found.sort(key=lambda route: (route.host, route.path, route.service_name))
-    return RouteList(found, facts.routers, list(own_proxies(view)) if facts.routers else [])
+    return RouteList(found, facts.routers, list(own_proxies(view)) if facts.routers else [], floating_addresses(view))
 
 
 def sentences(view: Reader, obj: Service | Task | Node, now: int) -> list[str]:

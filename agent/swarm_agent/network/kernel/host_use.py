@@ -29,7 +29,8 @@ def read() -> list[HostUse]:
     """All that this host uses, the most important entry first. Raises OSError."""
     with NetlinkSocket() as kernel:
         names = {link.index: link.name for link in links.links(kernel) if not link.name.startswith(_OUR_LINKS)}
-        found = [HostUse(ADDRESS, one.address, names[one.link]) for one in links.addresses(kernel) if one.link in names]
+        own = (one for one in links.addresses(kernel) if one.link in names and not one.floats)
+        found = [HostUse(ADDRESS, one.address, names[one.link]) for one in own]
     for family in (socket.AF_INET, socket.AF_INET6):
         with NetlinkSocket() as kernel:  # a new socket, because a dump that is cut short blocks the next one
             found += islice(_routes(kernel, family, names), MAX_ROUTES)

@@ -30,7 +30,8 @@ _PORT_HAIRPIN, _PORT_LEARNING = 4, 8
 _BRIDGE_FILTERED = 36  # IFLA_BR_NF_CALL_IPTABLES; kernels without bridge netfilter ignore it
 _VXLAN_ID, _VXLAN_LOCAL, _VXLAN_LEARNING, _VXLAN_PROXY, _VXLAN_PORT = 1, 4, 7, 11, 15
 
-_ADDRESS, _LOCAL, _BROADCAST = 1, 2, 4
+_ADDRESS, _LOCAL, _LABEL, _BROADCAST = 1, 2, 3, 4
+_FLOATING = b"swarm-floating\0"  # the label that our keepalived gives its address
 _NO_CHECK, _TENTATIVE = 0x02, 0x40  # address flags: skip duplicate address detection; detection in progress
 _SCOPE_LINK = 253
 _UPSERT = netlink.CREATE | netlink.REPLACE
@@ -65,6 +66,7 @@ class Address:
     address: str
     cidr: str
     flags: int
+    floats: bool = False  # the routers' floating address, which is not this host's own
 
 
 # --- reading ---------------------------------------------------------------------------------------------------------
@@ -117,7 +119,7 @@ def addresses(kernel: NetlinkSocket, family: int = socket.AF_UNSPEC) -> Iterator
         found = Attributes(body, _ADDRESS_HEAD.size)
         address = found.ip(_LOCAL) or found.ip(_ADDRESS)
         if address and kind in (socket.AF_INET, socket.AF_INET6):
-            yield Address(index, address, f"{address}/{length}", flags)
+            yield Address(index, address, f"{address}/{length}", flags, found[_LABEL] == _FLOATING)
 
 
 def observe(kernel: NetlinkSocket, there: KernelState, wanted: Mapping[str, Bridge]) -> dict[int, str]:

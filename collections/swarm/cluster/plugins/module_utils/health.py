@@ -37,3 +37,15 @@ def problems(nodes, services, names=None, ignore_services=(), managers=True):
         elif state in ("updating", "rollback_started"):
             found.append(f"service {brief['name']} is being updated ({state})")
     return found
+
+
+def short_by_drains(nodes, services, volumes):
+    """Return the names of the services that run, and lack only slots whose volumes cannot leave a drained node."""
+    drained = {node["ID"] for node in nodes if read(node, "Spec.Availability") == "drain"}
+    staying = [volume for volume in volumes if volume["NodeID"] in drained and volume.get("Problem")]
+    names = []
+    for brief in map(service_summary, services):
+        owners = {volume["NodeID"] for volume in staying if brief["name"] in volume["Services"]}
+        if brief["running"] and 0 < brief["desired"] - brief["running"] <= len(owners):
+            names.append(brief["name"])
+    return names

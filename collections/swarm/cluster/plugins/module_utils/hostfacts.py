@@ -20,7 +20,7 @@ import subprocess
 import sys
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import feature_level, overlaps
+from ansible_collections.swarm.cluster.plugins.module_utils import feature_level, overlaps, router_vrrp
 
 COMMANDS = ("dockerd", "ip", "iptables", "modprobe")
 APPARMOR = ("/sys/kernel/security/apparmor", "/sys/module/apparmor/parameters/enabled")
@@ -72,12 +72,12 @@ def uses(engine_dns):
 
 
 def addresses():
-    """The host's IPv4 addresses by interface, except loopback and the interfaces of container engines."""
+    """The host's IPv4 addresses by interface, except loopback, the floating one and those of container engines."""
     found = {}
     for interface in ip_list("address", "show", "up"):
         name = interface.get("ifname", "")
         for entry in interface.get("addr_info", []):
-            if entry.get("scope") == "global" and not VIRTUAL.match(name):
+            if entry.get("scope") == "global" and entry.get("label") != router_vrrp.LABEL and not VIRTUAL.match(name):
                 found.setdefault(name if name not in found else f"{name}:{len(found)}", entry["local"])
     return found
 

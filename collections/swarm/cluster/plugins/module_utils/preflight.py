@@ -239,6 +239,13 @@ def fleet_findings(hosts, now):
             for name in names if len(names) > 1 else []:
                 others = ", ".join(other for other in names if other != name)
                 result[name].append(finding(key, f"{word} {value}, as on {others}", f"a unique {word}", fix))
+    floating = {name: facts["floating"] for name, facts in hosts.items() if "floating" in facts}
+    ours = {one["installed"] for one in floating.values()}
+    for name, one in floating.items():
+        if one["answered_by"] and one["wanted"] not in ours:
+            text = f"the machine {one['answered_by']} already has {one['wanted']}"
+            fix = "change swarm_router_address; if that is a router of this cluster, run without --limit"
+            result[name].append(finding("router_address", text, "a free address", fix))
     return result
 
 

@@ -109,19 +109,27 @@ def present(module: Any, text: str, open_firewall: bool) -> list[str]:
 
 
 def _install(module: Any) -> list[str]:
-    is_missing = not os.path.exists(PROGRAM)
-    if is_missing and not module.check_mode:
-        packages, own = Packages(module), Unit(module, f"{PACKAGE}.service")
-        if not packages.manager:
-            module.fail_json(msg=f"The router needs HAProxy, and this host has neither apt nor dnf. Install {PROGRAM}.")
-        existed = own.state()["exists"]
-        packages.refresh()
-        packages.install({PACKAGE: ""})
-        if not existed and own.state()["exists"]:  # Debian's package starts it
-            own.do("disable", "--now")
+    actions = install_daemon(module, PACKAGE, PROGRAM)
     if too_old(version := installed_version()):
         module.fail_json(msg=f"The router needs HAProxy {OLDEST} or newer, but {PROGRAM} is {version}.")
-    return [f"installed the program {PACKAGE}"] if is_missing else []
+    return actions
+
+
+def install_daemon(module: Any, package: str, program: str) -> list[str]:
+    """Install the package of a missing program, without running its own unit. Returns the actions."""
+    is_missing = not os.path.exists(program)
+    if is_missing and not module.check_mode:
+        packages, own = Packages(module), Unit(module, f"{package}.service")
+        if not packages.manager:
+            module.fail_json(
+                msg=f"The router needs {package}, and this host has neither apt nor dnf. Install {program}."
+            )
+        existed = own.state()["exists"]
+        packages.refresh()
+        packages.install({package: ""})
+        if not existed and own.state()["exists"]:  # Debian's package starts it
+            own.do("disable", "--now")
+    return [f"installed the program {package}"] if is_missing else []
 
 
 def absent(module: Any, *, agent_stays: bool) -> list[str]:

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import re
+import time
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client
@@ -13,6 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_
 
 ROUTER_LABEL = "swarm.http.router"
 HOST_LABEL = "swarm.http.host"
+ELECTION = 3  # seconds after which a router that hears no holder has taken a floating address, and has reported it
 Json = dict[str, Any]
 
 
@@ -58,3 +60,13 @@ def router_problem(router: Json) -> str:
     """Why a router does not serve the latest routes; "" if it does."""
     reason = f": {router['error']}" if router["error"] else ""
     return "" if router["state"] == "ready" else f"the router on {router['hostname']} is {router['state']}{reason}"
+
+
+def floating_problems(client: Client, addresses: list[str]) -> list[str]:
+    """Why these floating addresses do not have one holder each. A good answer must last for an election."""
+    for pause in (0, ELECTION) if addresses else ():
+        time.sleep(pause)
+        known = {one["Address"]: one["Problem"] for one in route_list(client).get("Floating", ())}
+        if found := list(filter(None, (known.get(one, f"no router reports {one}") for one in addresses))):
+            return found
+    return []

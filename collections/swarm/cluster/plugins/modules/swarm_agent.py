@@ -77,6 +77,13 @@ options:
       - If empty, the router is removed. If omitted, it stays as it is. An upgrade of the agent does not restart it.
     type: str
     version_added: 0.5.0
+  router_address:
+    description:
+      - A floating IPv4 address that this router shares with others in its subnet. The module installs keepalived if it
+        is missing, and leaves C(keepalived.service) alone. O(router_firewall) also admits its packets.
+      - If empty, or with an empty O(router_unit), the address is removed. If omitted, it stays as it is.
+    type: str
+    version_added: 0.6.0
   router_firewall:
     description:
       - Whether to open the router's ports 80 and 443 in ufw and in firewalld's default zone. A port that has a rule is
@@ -208,6 +215,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     contexts,
     data_tools,
     feature_level,
+    router_address,
     router_host,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
@@ -303,7 +311,8 @@ def setting(module, name, default):
 def remove(module, home, units):
     """Uninstall the agent completely. Returns the actions, which check mode only plans."""
     page = PageUnit(module, "")
-    actions, state = [*router_host.absent(module, agent_stays=False), *page.plan(False)], units.service.state()
+    actions = [*router_address.absent(module), *router_host.absent(module, agent_stays=False), *page.plan(False)]
+    state = units.service.state()
     # The socket goes first, or a client could start the agent again.
     stopping = [unit for unit in (units.socket, units.service) if unit.state()["exists"]]
     actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
@@ -474,6 +483,10 @@ def companions(module):
     """Install the programs that work beside the agent. They need no restart of it. Returns the actions."""
     params = module.params
     actions = data_tools.ensure(module, params["tools"])
+    if "" in (params["router_unit"], params["router_address"]):
+        actions += router_address.absent(module)
+    elif params["router_address"]:
+        actions += router_address.present(module, params["router_address"], params["router_firewall"])
     if params["router_unit"]:
         return actions + router_host.present(module, params["router_unit"], params["router_firewall"])
     return actions + ([] if params["router_unit"] is None else router_host.absent(module, agent_stays=True))
@@ -491,6 +504,7 @@ def main():
             "unit": {"type": "str"},
             "page_unit": {"type": "str", "default": ""},
             "router_unit": {"type": "str"},
+            "router_address": {"type": "str"},
             "router_firewall": {"type": "bool", "default": True},
             "home": {"type": "path", "default": "/opt/swarm-agent"},
             "config": {"type": "path", "default": "/etc/swarm-agent/agent.toml"},

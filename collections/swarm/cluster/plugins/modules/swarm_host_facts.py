@@ -52,6 +52,12 @@ options:
     type: bool
     default: false
     version_added: 0.5.0
+  router_address:
+    description:
+      - The floating address that a router is to share. The module asks by ARP whether another machine has it.
+    type: str
+    default: ""
+    version_added: 0.6.0
   engine_options:
     description:
       - The C(daemon.json) options that will be passed to M(swarm.cluster.swarm_engine).
@@ -113,7 +119,13 @@ ansible_facts:
 import os
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, hostfacts, preflight, router_host
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    engineconfig,
+    hostfacts,
+    preflight,
+    router_address,
+    router_host,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 
 ENGINE_CONFIG = "/etc/docker/daemon.json"
@@ -130,6 +142,7 @@ def main():
             "alone": {"type": "bool", "default": False},
             "manager": {"type": "bool", "default": False},
             "router": {"type": "bool", "default": False},
+            "router_address": {"type": "str", "default": ""},
             "engine_options": {"type": "dict", "default": {}},
             "controller_time": {"type": "float", "default": 0},
         },
@@ -160,6 +173,9 @@ def main():
     facts["has_router"] = os.path.exists(router_host.UNIT_FILE)
     if module.params["router"]:
         facts["findings"] += router_host.findings(router_host.gather(module))
+    floating = module.params["router_address"] if module.params["router"] else ""
+    facts["floating"], findings = router_address.gather(floating, module.params["reached_by"])
+    facts["findings"] += findings
     for warning in preflight.software_warnings(facts):
         module.warn(f"{facts['hostname']}: {warning}")
     module.exit_json(changed=False, ansible_facts={"swarm_host": facts})

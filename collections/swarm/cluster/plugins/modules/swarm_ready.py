@@ -44,6 +44,20 @@ options:
     type: bool
     default: false
     version_added: 0.5.0
+  floating_addresses:
+    description:
+      - Floating addresses that exactly one router must hold.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.6.0
+  drained_slots:
+    description:
+      - Whether a service with a volume for each slot may lack the slots whose volumes cannot leave a drained node, as
+        long as another slot runs.
+    type: bool
+    default: false
+    version_added: 0.6.0
   ignore_services:
     description:
       - Names of services to ignore.
@@ -82,9 +96,10 @@ problems:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.health import problems
+from ansible_collections.swarm.cluster.plugins.module_utils.health import problems, short_by_drains
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import router_problem, routers_of
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import floating_problems, router_problem, routers_of
+from ansible_collections.swarm.cluster.plugins.module_utils.volumes import managed_volumes
 
 
 def look(client, params):
@@ -93,9 +108,12 @@ def look(client, params):
         nodes = client.get("/nodes")
         services = client.get("/services", status=True) if params["services"] else []
         routers = routers_of(client, nodes) if params["routers"] else []
+        volumes = managed_volumes(client) if services and params.get("drained_slots") else []
+        floating = floating_problems(client, params.get("floating_addresses") or [])
     except ClientError as error:
         return False, (0, [str(error)])
-    found = problems(nodes, services, params["nodes"], params["ignore_services"], params.get("managers", True))
+    ignored = [*params["ignore_services"], *short_by_drains(nodes, services, volumes)]
+    found = problems(nodes, services, params["nodes"], ignored, params.get("managers", True)) + floating
     chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
     found += filter(None, map(router_problem, chosen))
     return not found, (len(nodes), found)
@@ -109,6 +127,8 @@ def main():
             "managers": {"type": "bool", "default": True},
             "services": {"type": "bool", "default": True},
             "routers": {"type": "bool", "default": False},
+            "floating_addresses": {"type": "list", "elements": "str", "default": []},
+            "drained_slots": {"type": "bool", "default": False},
             "ignore_services": {"type": "list", "elements": "str", "default": []},
             "wait_timeout": {"type": "int", "default": 120},
         },

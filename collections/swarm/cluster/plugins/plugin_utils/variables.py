@@ -15,6 +15,7 @@ from difflib import get_close_matches
 from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.module_utils.parsing.convert_bool import boolean
+from ansible_collections.swarm.cluster.plugins.module_utils import router_vrrp
 
 PREFIX = "swarm_"
 
@@ -77,6 +78,20 @@ def host_problems(variables, table):
     ]
 
 
+def address_problems(hosts, hostvars):
+    """Yield (host, sentence) for each floating address that is malformed, or that no router would hold."""
+    wanted = {host: found for host in hosts if (found := value(hostvars[host], "swarm_router_address"))}
+    routers = (host for host in hostvars if boolean(value(hostvars[host], "swarm_router", False), strict=False))
+    has_routers = bool(wanted) and any(routers)
+    for host, found in wanted.items():
+        try:
+            router_vrrp.parse(found)
+        except ValueError as error:
+            yield host, f"swarm_router_address: {error}"
+        if not has_routers:
+            yield host, "swarm_router_address needs routers: set swarm_router to true"
+
+
 def misspellings(names, table):
     """One sentence for each name that is almost a variable of the table."""
     strangers = sorted(name for name in names if name.startswith(PREFIX) and name not in table)
@@ -95,6 +110,8 @@ def variable_findings(hosts, hostvars, table):
         names.update(variables)
         for problem in host_problems(variables, table):
             problems.setdefault(problem, []).append(host)
+    for host, problem in address_problems(hosts, hostvars):
+        problems.setdefault(problem, []).append(host)
     return {
         "problems": [f"{', '.join(affected)}: {problem}" for problem, affected in problems.items()],
         "misspelt": misspellings(names, table),

@@ -63,6 +63,17 @@ async def test_a_new_binding_key_replaces_the_old_secret(cluster, module):
     assert (await labels(cluster))["swarm.http.acme.eab_secret"] == "acme_eab_key_v2"
 
 
+async def test_the_addresses_for_notifications_become_a_secret(cluster, module):
+    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
+    for changed in (True, False):
+        result = await module("swarm_cluster", notify=["heartbeat=http://localhost/x"], notify_after="5m", labels={})
+        assert result.get("changed") is changed, result
+    assert "between 1s and 24h" in (await module("swarm_cluster", notify_after="0"))["msg"]
+    assert await labels(cluster) == {"swarm.notify.secret": "notify_v1", "swarm.notify.after": "5m"}
+    await module("swarm_cluster", notify=[], notify_after="")
+    assert await labels(cluster) == {}
+
+
 async def test_the_options_of_the_dns_provider_become_a_secret(cluster, module):
     await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for token, changed in (("first-token", True), ("first-token\n", False), ("second-token", True)):

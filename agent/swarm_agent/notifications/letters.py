@@ -12,7 +12,6 @@ from swarm_agent.model.words import counted
 MAX_NAMES = 5  # of alerts that read alike
 
 _REMEDIES = {
-    "cluster": "Start the managers that are down. If most are lost for good, see the manual's page on hosts.",
     "node": "Start the host, or repair its network. If it is lost for good, switch it off and run "
     "`swarm volume recover {}`, then `swarm host remove {}`.",
     "service": "Run `swarm explain {}`.",

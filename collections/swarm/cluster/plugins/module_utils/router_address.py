@@ -91,9 +91,9 @@ def present(module: Any, address: str, open_firewall: bool) -> list[str]:
         link = link_for(address, hostfacts.ip_list("address", "show", "up"))
     except ValueError as error:
         module.fail_json(msg=f"The floating address cannot be used: {error}.")
-    texts, unit = router_vrrp.files(address, link), Unit(module, SERVICE)
+    actions, unit = install_daemon(module, "keepalived", PROGRAM), Unit(module, SERVICE)
+    texts, state = router_vrrp.files(address, link, hostfacts.run([PROGRAM, "--help"])[1]), unit.state()
     stale = [path for path, text in texts.items() if hostfacts.contents(path) != text.strip()]
-    actions, state = install_daemon(module, "keepalived", PROGRAM), unit.state()
     if stale and state["exists"] and not module.check_mode:
         unit.do("stop")  # with the old files, which name the address to give up
     if router_vrrp.CONFIG_FILE in stale or not open_firewall:
@@ -105,7 +105,7 @@ def present(module: Any, address: str, open_firewall: bool) -> list[str]:
         actions.append(f"started {SERVICE}")
         if not module.check_mode:
             for path in stale:
-                write_atomically(path, texts[path], 0o644)
+                write_atomically(path, texts[path], 0o755 if path == router_vrrp.CHECK_FILE else 0o644)
             unit.reload_units()
             unit.do("enable", "--now")
     return actions

@@ -29,10 +29,9 @@ global_defs {{
   vrrp_garp_master_delay 1
   max_auto_priority -1
   script_user root
-  enable_script_security
 }}
 vrrp_script router {{
-  script "/bin/bash {check}"
+  script {check}
   interval 1
   timeout 5
   fall 2
@@ -40,7 +39,8 @@ vrrp_script router {{
 }}
 track_file rank {{
   file /run/swarm-address/rank
-  init_file 0
+  # Unfit until the script has run. keepalived would go on without a script that it cannot use.
+  init_file -254
 }}
 vrrp_instance swarm {{
   interface {link}
@@ -59,7 +59,8 @@ vrrp_instance swarm {{
 }}
 """
 
-_CHECK = r"""# Written by the module swarm_agent.
+_CHECK = r"""#!/bin/bash
+# Written by the module swarm_agent.
 # Fails if the router does not answer. Otherwise it ranks the host, so a drained router is still better than none.
 cd /run/swarm-address || exit 1
 trap '' PIPE
@@ -90,7 +91,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 ExecStart={program} --dont-fork --dont-respawn --vrrp --log-console --no-syslog --use-file {config} \\
-  --pid /run/swarm-address/main.pid --vrrp_pid /run/swarm-address/vrrp.pid
+  --pid /run/swarm-address/main.pid {pid_files}
 # A keepalived that was killed leaves the address behind.
 ExecStopPost=-ip -4 address flush to {address}/32 label {label}
 KillMode=mixed
@@ -137,14 +138,17 @@ def group_of(address: str) -> str:
     return f"224.0.0.{_identity(address)[0]}"
 
 
-def files(address: str, link: str) -> dict[str, str]:
-    """The content of each file by its path."""
+def files(address: str, link: str, usage: str) -> dict[str, str]:
+    """The content of each file by its path. `usage`: the output of `keepalived --help`."""
+    # keepalived 2.3 locks the pid file of each part that it was built with, even of those that do not run.
+    parts = [part for part in ("vrrp", "checkers", "bfd") if f"--{part}_pid" in usage]
+    pid_files = " ".join(f"--{part}_pid /run/swarm-address/{part}.pid" for part in parts)
     group, number = group_of(address), _identity(address)[1]
     return {
         CHECK_FILE: _CHECK,
         CONFIG_FILE: _CONFIG.format(
             address=address, link=link, group=group, number=number, check=CHECK_FILE, label=LABEL
         ),
-        UNIT_FILE: _UNIT.format(address=address, program=PROGRAM, config=CONFIG_FILE, label=LABEL),
+        UNIT_FILE: _UNIT.format(address=address, program=PROGRAM, config=CONFIG_FILE, pid_files=pid_files, label=LABEL),
         ADDRESS_FILE: f"{address}\n",
     }

@@ -164,6 +164,7 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
         refresh_sockets(home)
         _write_known_hosts(home, hosts)
         _apply_cuts(home)
+        _pass_vrrp(network_name(home.identity), wanted=True)
         return todo
 
 
@@ -176,6 +177,8 @@ def remove_all(home: Home) -> bool:
         label = f"label=swarmlab.id={home.identity}"
         networks = docker("network", "ls", "--quiet", "--filter", label).split()
         volumes = docker("volume", "ls", "--quiet", "--filter", label).split()
+        for network in networks:
+            _pass_vrrp(network, wanted=False)
         if networks:
             docker("network", "rm", *networks)
         if volumes:
@@ -404,6 +407,7 @@ def _existing_subnet(home: Home) -> str:
 
 def _make_network(home: Home, subnet: str) -> None:
     name = network_name(home.identity)
+    _pass_vrrp(name, wanted=False)
     docker_attempt("network", "rm", name)
     remembered = home.load().subnet
     taken = list(_taken_networks())
@@ -412,6 +416,11 @@ def _make_network(home: Home, subnet: str) -> None:
     network = ipaddress.IPv4Network(subnet) if subnet else choose_subnet(home.identity, taken)
     addresses = ["--subnet", str(network), "--gateway", machine_address(network)]
     docker("network", "create", "--internal", *addresses, *labels_of(home), name)
+
+
+def _pass_vrrp(network: str, *, wanted: bool) -> None:
+    if network_id := docker_attempt("network", "inspect", "--format", "{{.Id}}", network).stdout.strip():
+        links.pass_vrrp(network_id, wanted=wanted)
 
 
 def _taken_networks() -> Iterable[ipaddress.IPv4Network]:
@@ -445,4 +454,6 @@ def _forget_dead_checkouts(home: Home) -> None:
         for row in docker(*listing, "--filter", "label=swarmlab.root", "--format", form).splitlines():
             name, root = row.split("\t")
             if not Path(root).exists():
+                if removal[0] == "network":
+                    _pass_vrrp(name, wanted=False)
                 docker_attempt(*removal, name)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from .command import run
+from .command import attempt, run
 from .state import Link
 
 _TABLE = "netdev swarmlab"
@@ -49,3 +49,14 @@ def ruleset(receiver: str, cuts: Iterable[Link], macs: Mapping[str, str]) -> str
 def apply(pid: int, script: str) -> None:
     """Run a host's ruleset in the network namespace of its first process."""
     run(["nsenter", "--target", str(pid), "--net", "nft", "--file", "-"], stdin=script)
+
+
+def pass_vrrp(network_id: str, *, wanted: bool) -> None:
+    """Add or remove the rule that lets VRRP pass from one port of a lab's bridge to another.
+
+    If the machine filters bridged packets, its engine drops all multicast on an internal network.
+    """
+    bridge = f"br-{network_id[:12]}"
+    rule = ["DOCKER-USER", "-i", bridge, "-o", bridge, "-p", "112", "-d", "224.0.0.0/24", "-j", "ACCEPT"]
+    if wanted != (attempt(["iptables", "-w", "-C", *rule]).returncode == 0):
+        attempt(["iptables", "-w", "-I" if wanted else "-D", *rule])  # an engine without the chain has no such drop

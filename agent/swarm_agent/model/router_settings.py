@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from .base import Object
 from .extensions import read_duration
-from .http_labels import Readers, list_of, matching, parse, read_subnet, secret_name, switch
+from .http_labels import Readers, list_of, matching, parse, read_subnet, switch, unquoted_secret_name
 from .routes import CERTIFICATE, read_names
 from .times import SECOND
 
@@ -53,13 +53,6 @@ def _read_roots(text: str) -> str:
     return text
 
 
-def _read_secret_name(text: str) -> str:
-    try:
-        return secret_name(text)
-    except ValueError:  # its text quotes the value, which may be the key itself
-        raise ValueError("the value is not the name of a secret") from None
-
-
 def _read_domains(text: str) -> tuple[str, ...]:
     if "*" in text:
         raise ValueError("write domains without *; each one includes all names below it")
@@ -86,9 +79,9 @@ CLUSTER_LABELS: Readers = {
     ACME_CA: ("directory_ca", _read_roots),
     ACME_CONTACT: ("contacts", list_of(matching(_MAIL, "a mail address"))),
     ACME_EAB_ID: ("eab_id", matching(_VISIBLE, "a key id")),
-    ACME_EAB_SECRET: ("eab_secret", _read_secret_name),
+    ACME_EAB_SECRET: ("eab_secret", unquoted_secret_name),
     DNS_PROVIDER: ("dns_provider", matching(_PROVIDER, "the name of a DNS provider, such as cloudflare")),
-    DNS_SECRET: ("dns_secret", _read_secret_name),
+    DNS_SECRET: ("dns_secret", unquoted_secret_name),
     DNS_DOMAINS: ("dns_domains", _read_domains),
     DNS_RESOLVERS: ("dns_resolvers", list_of(_read_address)),
     DNS_WAIT: ("dns_wait", _read_wait),

@@ -6,19 +6,15 @@ A record is removed when no order needs it any more, whichever leader created it
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import json
 import logging
-import os
-import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from subprocess import DEVNULL, PIPE
 from typing import Any
 
 from msgspec.structs import replace
 
+from swarm_agent.helper_process import HelperFailed, run_helper
 from swarm_agent.manager.control.routes import claimants
 from swarm_agent.manager.control.site_certificates import dns_options, settings_of
 from swarm_agent.model.certificates import Certificate, DnsProof
@@ -118,23 +114,7 @@ def _note(tx: Tx, proof: DnsProof, *, exists: bool) -> None:
 
 async def _run(step: str, failure: str, **arguments: Any) -> Any:
     """The result of a step. Raises a Refusal that begins with `failure`."""
-    limit = TIMEOUT + arguments.get("seconds", 0)
-    # The agent's unit hides the system's root certificates from the agent.
-    environment = dict(os.environ.items() - {("SSL_CERT_FILE", os.devnull)})
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, "-P", PROGRAM, step, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, env=environment
-    )
     try:
-        async with asyncio.timeout(limit):
-            answer = json.loads((await process.communicate(json.dumps(arguments).encode()))[0])
-    except TimeoutError:
-        raise Refusal(f"{failure}: no answer within {limit:.0f} s") from None
-    except ValueError:
-        raise Refusal(f"{failure}: {PROGRAM.name} ended with status {process.returncode}") from None
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-    if "error" in answer:
-        raise Refusal(f"{failure}: {answer['error']}")
-    return answer["result"]
+        return await run_helper(PROGRAM, step, arguments, TIMEOUT + arguments.get("seconds", 0))
+    except HelperFailed as error:
+        raise Refusal(f"{failure}: {error}") from None

@@ -50,7 +50,7 @@ def _fetch(agent: Agent, name: str = "") -> RouteList:
     chosen = [route for route in found.routes if not name or name.lower() in (route.host, route.service_name.lower())]
     if name and not chosen:
         raise CommandError(f"there is no route for {name}; give a service the label {routes.HOST}")
-    return RouteList(chosen, found.routers, [] if name else found.own_proxies)
+    return RouteList(chosen, found.routers, [] if name else found.own_proxies, found.floating)
 
 
 def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:

@@ -29,6 +29,7 @@ global_defs {{
   vrrp_garp_master_delay 1
   max_auto_priority -1
   script_user root
+  enable_script_security
 }}
 vrrp_script router {{
   script {check}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from swarm_agent.manager.orchestrator.slots import why_volumes_stay
 from swarm_agent.manager.predicates import is_drained, node_is_lost
 from swarm_agent.manager.scheduler.pins import why_closed
 from swarm_agent.model.objects import Node, Service
@@ -74,7 +75,7 @@ def _condition(view: Reader, volume: Volume) -> tuple[str, str]:
         return volume.state.value, volume.hold or f"volume {name} on {volume.hostname}: {error}"
     last = volume.last_move
     failure = last.error if last is not None and last.drain and owner and owner.spec_index <= last.index else ""
-    if is_drained(owner) and (reason := volume.stranded or failure):
+    if is_drained(owner) and (reason := why_volumes_stay(view, [name]) or volume.stranded or failure):
         return volume.state.value, f"volume {name} cannot leave drained {volume.hostname}: {reason}"
     return volume.state.value, ""
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.orchestrator.slots import why_volumes_stay
 from swarm_agent.manager.predicates import is_drained, is_live, node_is_lost
 from swarm_agent.model.extensions import read_duration
 from swarm_agent.model.ids import new_id
@@ -21,6 +22,7 @@ from swarm_agent.model.volumes import (
     KEEP_OLD_DEFAULT,
     DataOrigin,
     MarkerState,
+    MovePhase,
     OldCopy,
     Volume,
     VolumeMove,
@@ -280,6 +282,9 @@ class VolumePlan:
             return
         if any(it.state is VolumeState.ARRIVING and not it.hold for it in group):
             return
+        if why_volumes_stay(tx, (it.name for it in group)):
+            self._change(volume, stranded="")
+            return
         tasks = tasks_of(tx, self._usage, [it.name for it in group])
         failed = [it.last_move.target for it in group if it.last_move is not None and it.last_move.error]
         reason = commands.why_unmovable(tx, group)
@@ -305,7 +310,11 @@ class VolumePlan:
         running = records.active_tasks(tx, [it.name for it in volumes])
         source, target = self._side(move.source), self._side(move.target)
         subject = f"volume {', '.join(it.name for it in volumes)}: move from {source.name} to {target.name}"
-        match next_step(MoveFacts(move, volumes, source, target, len(running), _grace(running), self._now)):
+        step = next_step(MoveFacts(move, volumes, source, target, len(running), _grace(running), self._now))
+        stops = move.drain and step == EnterPhase(MovePhase.STOP)
+        if stops and (needed := why_volumes_stay(tx, (it.name for it in volumes))):
+            step = AbortMove(needed)  # another slot went down during the copy
+        match step:
             case EnterPhase(phase):
                 stop = max(target.progress(volume, move).stop_ms for volume in volumes)
                 for volume in volumes:

@@ -3,6 +3,7 @@
 #   ansible-playbook playbooks/backup.yml -e swarm_backup_key_file=~/cluster.key
 # The key file holds a passphrase of at least 8 characters, such as the output of `openssl rand -base64 32`. Store it
 # separately from the backup, which cannot be read without it. The backup does not include the contents of volumes.
+# `swarmctl state set` makes such backups on a schedule.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
 

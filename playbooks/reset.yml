@@ -1,5 +1,6 @@
 ---
-# Removes the cluster: every host leaves it, and the agent and the router are removed. Engines and volumes stay.
+# Removes the cluster: every host leaves it, and the agent and the router are removed. Engines and volumes stay,
+# and so do the backups that the hosts keep.
 #   ansible-playbook playbooks/reset.yml -e swarm_reset_confirm=yes
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml

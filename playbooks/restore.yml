@@ -6,6 +6,18 @@
 # The first command installs the agents, and the last one joins all other hosts. Hosts of the lost cluster must leave it
 # first (docker swarm leave --force). Use `docker node rm` to remove nodes that do not come back. For a host with
 # several addresses, set the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
+# For a scheduled state backup, give swarm_backup_repository instead of swarm_backup_file.
+- name: Collect the state backups that the hosts keep
+  hosts: managers:workers
+  become: true
+  gather_facts: false
+  roles:
+    - role: swarm
+  tasks:
+    - name: Read this host's copy
+      ansible.builtin.include_tasks: tasks/pack_state.yml
+      when: swarm_backup_repository == 'cluster'
+
 - name: Restore the cluster
   hosts: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
   become: true
@@ -20,9 +32,11 @@
     - name: Check that backup and key are given
       ansible.builtin.assert:
         that:
-          - swarm_backup_file | length > 0
+          - (swarm_backup_file | length > 0) != (swarm_backup_repository | length > 0)
           - swarm_backup_key_file | length > 0
-        fail_msg: Set swarm_backup_file and swarm_backup_key_file to the backup and its key on the controller.
+        fail_msg: >-
+          Set swarm_backup_file and swarm_backup_key_file to the backup and its key on the controller. For a scheduled
+          state backup, set swarm_backup_repository instead of swarm_backup_file.
         quiet: true
 
     - name: Read the cluster membership of the host
@@ -52,6 +66,11 @@
             src: "{{ swarm_backup_file | swarm.cluster.local_path }}"
             dest: "{{ restore_folder }}/restored.snapshot"
             mode: "0600"
+          when: swarm_backup_file | length > 0
+
+        - name: Take the backup from its repository
+          ansible.builtin.include_tasks: tasks/fetch_state.yml
+          when: swarm_backup_repository | length > 0
 
         - name: Create the cluster from the backup
           ansible.builtin.command:
@@ -65,8 +84,8 @@
           ansible.builtin.file:
             path: "{{ restore_folder }}/{{ item }}"
             state: absent
-          loop: [snapshot.key, restored.snapshot]
+          loop: [snapshot.key, restored.snapshot, state-sources]
 
     - name: Show the cluster
       ansible.builtin.debug:
-        msg: "{{ restore_done.stdout_lines }}"
+        msg: "{{ restore_fetched.stdout_lines | default([]) + restore_done.stdout_lines }}"

@@ -19,7 +19,12 @@ from swarm_agent.cli.client import Agent, CommandError
 from .arguments import Commands, below
 from .session import Session
 
-ON_HOSTS_ONLY = {"dns": "it asks that host's DNS server", "snapshot restore": "that host's agent reads the file"}
+ON_HOSTS_ONLY = {
+    "dns": "it asks that host's DNS server",
+    "snapshot restore": "that host's agent reads the file",
+    "state pack": "it reads that host's disk",
+    "state fetch": "it runs that host's restic",
+}
 _READING = {"status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups"}
 _WITHOUT_QUORUM = {"status", "members", "mesh"}
 

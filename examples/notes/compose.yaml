@@ -44,7 +44,7 @@ services:
       retries: 30
     deploy:
       labels:
-        swarm.backup.repository: ${BACKUPS:-/var/backups/swarm}
+        swarm.backup.repository: ${BACKUPS:-cluster}
         swarm.backup.password: backup_password
         swarm.backup.schedule: 0 3 * * *
         swarm.backup.keep: daily=7,weekly=4

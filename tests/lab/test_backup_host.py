@@ -51,7 +51,7 @@ class Host(VolumeHost):
         await super().start(port)
         self.repositories = self.root / "volumes/.repositories"
         self.orders, self.progress = {}, {}
-        self.backups = HostBackups(self._client, self.keeper, self._hear)
+        self.backups = HostBackups(self._client, self.keeper, self._hear, lambda: self.certificate, self.port, None)
 
     def _hear(self, report):
         self.progress = {it.id: it for it in report.jobs}

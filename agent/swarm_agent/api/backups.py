@@ -5,12 +5,20 @@ from __future__ import annotations
 import random
 import time
 
-from swarm_agent.manager.backups import jobs, restores
+from swarm_agent.manager.backups import cluster_state, comeback, jobs, restores, steps
+from swarm_agent.manager.backups.cluster_state import find_subject
 from swarm_agent.manager.backups.health import health
-from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.volumes.records import find_volume
-from swarm_agent.model.backup_api import BackupRequest, Backups, RefreshRequest, Started, VolumeRestoreRequest
-from swarm_agent.model.backups import BackupState
+from swarm_agent.model.backup_api import (
+    BackupRequest,
+    Backups,
+    RefreshRequest,
+    Started,
+    StatePlanRequest,
+    VolumeRestoreRequest,
+)
+from swarm_agent.model.backups import STATE, BackupState
+from swarm_agent.model.errors import BadRequest
 from swarm_agent.store.tx import Tx
 
 from .context import Context
@@ -21,10 +29,10 @@ _RANDOM = random.SystemRandom()
 
 async def inspect(context: Context) -> Response:
     view = await context.store.read()
-    volume = find_volume(view, context.term)
-    state = view.get(BackupState, volume.id)
+    volume = find_subject(view, context.term)
+    state, unstarted = view.get(BackupState, volume.id), comeback.unstarted(view, volume)
     if state is None:
-        return json_response(Backups(volume=volume.name, generation=volume.generation))
+        return json_response(Backups(volume=volume.name, generation=volume.generation, unstarted=unstarted))
     answer = Backups(
         volume=volume.name,
         repository=f"{state.plan.repository}/{volume.name}",
@@ -35,6 +43,8 @@ async def inspect(context: Context) -> Response:
         outcomes=state.outcomes,
         snapshots=state.snapshots,
         listed_at=state.listed_at,
+        copies=state.copies,
+        unstarted=unstarted,
     )
     return json_response(answer)
 
@@ -43,22 +53,24 @@ async def back_up(context: Context) -> Response:
     request = context.request.json(BackupRequest)
 
     def start(tx: Tx) -> Started:
-        volume = find_volume(tx, context.term)
-        return jobs.start_backup(tx, volume, plans.uses(tx).get(volume.name), _RANDOM, init=request.init)
+        volume = find_subject(tx, context.term)
+        return jobs.start_backup(tx, volume, cluster_state.uses(tx).get(volume.name), _RANDOM, init=request.init)
 
     return json_response(await context.store.update(start))
 
 
 async def cancel(context: Context) -> Response:
-    await context.store.update(lambda tx: jobs.cancel(tx, find_volume(tx, context.term)))
+    await context.store.update(lambda tx: jobs.cancel(tx, find_subject(tx, context.term)))
     return json_response({})
 
 
 async def refresh(context: Context) -> Response:
     request = context.request.json(RefreshRequest)
+    if context.term == STATE and request.node:
+        raise BadRequest("a manager reads the state backups, because their password opens all secrets; name no node")
 
     def start(tx: Tx) -> Started:
-        volume = find_volume(tx, context.term)
+        volume = find_subject(tx, context.term)
         return jobs.start_listing(tx, volume, restores.reader(tx, volume, request.node), _RANDOM)
 
     return json_response(await context.store.update(start))
@@ -74,3 +86,9 @@ async def recovery(context: Context) -> Response:
     view = await context.store.read()
     target = context.request.query.get("node", "")
     return json_response(restores.recovery(view, context.term, target, time.time_ns()))
+
+
+async def plan_state(context: Context) -> Response:
+    labels = context.request.json(StatePlanRequest).labels
+    await context.store.update(lambda tx: steps.declare_state(tx, cluster_state.plan_in(tx, labels)))
+    return json_response({})

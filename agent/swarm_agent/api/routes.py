@@ -150,6 +150,7 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/services/{id}/pause"): Route(on_manager="operations.pause_update"),
     ("POST", "/swarm-agent/v1/services/{id}/continue"): Route(on_manager="operations.continue_update"),
     ("POST", "/swarm-agent/v1/snapshot"): Route(this_node.snapshot),
+    ("POST", "/swarm-agent/v1/state-backups"): Route(on_manager="backups.plan_state"),
     ("GET", "/swarm-agent/v1/traffic/{id}"): Route(this_node.traffic),
     ("GET", "/swarm-agent/v1/ui/{path}"): Route(_page),
     ("POST", "/swarm-agent/v1/validate"): Route(on_manager="validation.validate"),

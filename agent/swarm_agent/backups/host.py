@@ -11,21 +11,33 @@ from swarm_agent.background import end, is_set_within
 from swarm_agent.engine import EngineHttp
 from swarm_agent.model.backup_messages import BackupOrders, BackupReport, JobOrder, JobProgress, PartResult
 from swarm_agent.model.errors import ClusterError, reason_of
+from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.volumes import programs
 
 from . import dump, pause
-from .job import JobRun, Shared, Volumes
+from .job import JobRun, SaveState, Shared, Volumes
+from .shelves import Shelves
 
 log = logging.getLogger(__name__)
 
 RETRY = 5.0  # seconds until the folders are looked at again after an error
+LOOK_EVERY = 60.0  # seconds within which the leader hears of a repository that somebody has deleted
 
 
 class HostBackups:
     """Nothing runs before the first orders, and a cluster without backups sends none."""
 
-    def __init__(self, engine: EngineHttp, volumes: Volumes, publish: Callable[[BackupReport], None]) -> None:
-        self._shared = Shared(engine, volumes)
+    def __init__(
+        self,
+        engine: EngineHttp,
+        volumes: Volumes,
+        publish: Callable[[BackupReport], None],
+        certificate: Callable[[], NodeCertificate],
+        port: int,
+        save_state: SaveState,
+    ) -> None:
+        self.shelves = Shelves(volumes.root, certificate, port, self._tell)
+        self._shared = Shared(engine, volumes, self.shelves, save_state)
         self._publish = publish
         self._orders: dict[str, JobOrder] = {}
         self._runs: dict[str, asyncio.Task[None]] = {}  # ended ones stay, so that they do not run again
@@ -35,6 +47,7 @@ class HostBackups:
 
     def order(self, message: BackupOrders) -> None:
         self._orders = {order.id: order for order in message.orders}
+        self.shelves.admit(message.grants)
         self._wake.set()
         if self._loop is None:
             self._loop = asyncio.create_task(self._follow_orders(), name="backup orders")
@@ -42,6 +55,7 @@ class HostBackups:
     async def stop(self) -> None:
         """End all jobs. Their containers run again when this returns."""
         await end(self._loop)
+        self.shelves.admit(())
         for run in self._runs.values():
             _cancel_once(run)
         await asyncio.gather(*self._runs.values(), return_exceptions=True)
@@ -51,7 +65,7 @@ class HostBackups:
             self._wake.clear()
             try:
                 await self._reconcile()
-                retry = None
+                retry = LOOK_EVERY
             except (ClusterError, OSError) as error:
                 log.warning("cannot clean up after backup jobs: %s", reason_of(error))
                 retry = RETRY
@@ -62,7 +76,7 @@ class HostBackups:
             if run.cancelled() or (run.done() and id_ not in self._orders):
                 del self._runs[id_]
                 self._progress.pop(id_, None)
-                self._publish(BackupReport(jobs=list(self._progress.values())))
+                self._tell()
             elif id_ not in self._orders:
                 _cancel_once(run)  # not awaited: a program on a dead mount may never end
         for order in self._orders.values():
@@ -74,6 +88,7 @@ class HostBackups:
             if folder.name not in self._orders and folder.name not in self._runs:
                 await self._undo(folder)
                 await programs.delete(folder)
+        await self.shelves.look()
 
     async def _undo(self, folder: Path) -> None:
         """End what a dead agent's job has left in the containers."""
@@ -100,7 +115,10 @@ class HostBackups:
     def _report(self, progress: JobProgress) -> None:
         if self._progress.get(progress.id) != progress:
             self._progress[progress.id] = progress
-            self._publish(BackupReport(jobs=list(self._progress.values())))
+            self._tell()
+
+    def _tell(self) -> None:
+        self._publish(BackupReport(jobs=list(self._progress.values()), repositories=self.shelves.found))
 
 
 def _cancel_once(run: asyncio.Task[None]) -> None:

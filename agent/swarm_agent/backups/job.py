@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 import logging
 import tempfile
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -22,14 +22,17 @@ from msgspec.structs import replace
 from swarm_agent.engine import EngineHttp
 from swarm_agent.model import times
 from swarm_agent.model.backup_messages import JobOrder, Part, PartResult
-from swarm_agent.model.backups import MAX_LISTED, JobAction, Snapshot
+from swarm_agent.model.backups import MAX_LISTED, STATE, JobAction, Snapshot
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.volumes import programs
 
 from . import copies, dump, pause, repository, room
 from .download import download
 from .errors import BackupError
+from .mirror import Mirror
 from .restic import DATA, DUMP, NoRepository, Restic
+from .shelf_protocol import on_disk
+from .shelves import Shelves
 
 log = logging.getLogger(__name__)
 
@@ -40,6 +43,10 @@ COMMAND_TURN = 30.0
 """Seconds after which a running command lets the next backup begin. So a hung one holds up no other."""
 
 _ELSEWHERE = ", or use a repository on another disk"
+
+
+SaveState = Callable[[bytes], Awaitable[AsyncGenerator[bytes, None]]]
+"""Gives the cluster's state, encrypted with a password (node/backup.py). Raises ClusterError on a worker."""
 
 
 class Volumes(Protocol):
@@ -56,6 +63,8 @@ class Shared:
 
     engine: EngineHttp
     volumes: Volumes
+    shelves: Shelves
+    save_state: SaveState
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(BACKUPS_AT_ONCE))
     copying: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -94,16 +103,42 @@ class JobRun:
             await programs.delete(leftover)
         work = Path(tempfile.mkdtemp(prefix="work-", dir=self.folder))  # a dead agent's rsync may still be ending
         try:
-            with contextlib.ExitStack() as secrets:
-                parts = self.order.parts
-                restics = [Restic(secrets.enter_context(repository.opened(part.access, work))) for part in parts]
-                if parts[0].job.action is JobAction.BACKUP:
-                    return await self._back_up(list(zip(parts, restics, strict=True)), work)
-                if parts[0].job.action is JobAction.RESTORE:
-                    return [await self._restore(parts[0], restics[0], work)]
-                return [await self._list(parts[0], restics[0])]
+            return await (self._act if self.order.parts[0].mirroring is None else self._mirrored)(
+                self.order.parts, work
+            )
         finally:
             await programs.delete(work)
+
+    async def _act(self, parts: list[Part], work: Path) -> list[PartResult]:
+        if parts[0].job.action is JobAction.COPY:
+            return [PartResult(volume_id=parts[0].volume_id)]
+        with contextlib.ExitStack() as secrets:
+            restics = [Restic(secrets.enter_context(repository.opened(part.access, work))) for part in parts]
+            if parts[0].job.action is JobAction.BACKUP:
+                return await self._back_up(list(zip(parts, restics, strict=True)), work)
+            if parts[0].job.action is JobAction.RESTORE:
+                return [await self._restore(parts[0], restics[0], work)]
+            return [await self._list(parts[0], restics[0])]
+
+    async def _mirrored(self, parts: list[Part], work: Path) -> list[PartResult]:
+        """Act on this host's copies of repositories in the cluster."""
+        shelves, mirrors, local, results = self.shared.shelves, [], [], []
+        async with contextlib.AsyncExitStack() as held:
+            for part in parts:
+                shelf = await held.enter_async_context(shelves.held(part.name))
+                mirrors.append(Mirror(shelves, shelf, part, self.step))
+                local.append(replace(part, access=replace(part.access, repository=str(shelf.path))))
+                await mirrors[-1].gather()
+            for mirror, result in zip(mirrors, await self._act(local, work), strict=True):
+                keeper = ""
+                if result.snapshot or parts[0].job.action is JobAction.COPY:
+                    keeper = await mirror.spread(
+                        pruned=bool(result.snapshot and parts[0].plan.keep and not result.error)
+                    )
+                identity = await on_disk(mirror.shelf.identity)
+                results.append(replace(result, identity=identity, keeper=keeper, copy_error=mirror.errors))
+        await shelves.look()
+        return results
 
     async def _list(self, part: Part, restic: Restic) -> PartResult:
         try:
@@ -129,6 +164,8 @@ class JobRun:
 
     async def _capture(self, work: Path, turn: _Turn) -> dict[str, Snapshot]:
         """Put each volume's copy or dump into work/NAME. Returns the snapshots that they will be, by name."""
+        if self.order.parts[0].volume_id == STATE:
+            return {STATE: await self._save_state(self.order.parts[0], work)}
         parts, sources = self.order.parts, await self._sources()
         plan, job = parts[0].plan, parts[0].job
         for part in parts:
@@ -147,6 +184,17 @@ class JobRun:
             )
             for part, size in zip(parts, sizes, strict=True)
         }  # fmt: skip
+
+    async def _save_state(self, part: Part, work: Path) -> Snapshot:
+        self.step("saving the cluster's state")
+        instant = times.now()
+        _place(work, part).mkdir(parents=True)
+        with (_place(work, part) / DUMP).open("wb") as file:
+            async with contextlib.aclosing(await self.shared.save_state(part.access.password.strip())) as chunks:
+                async for chunk in chunks:
+                    room.require(work, len(chunk))
+                    await on_disk(file.write, chunk)
+            return Snapshot(time=instant, dump=True, size=file.tell(), series=part.series, job=part.job.id)
 
     async def _dump(self, part: Part, work: Path, turn: _Turn) -> int:
         self.step("running the backup command")
@@ -250,9 +298,10 @@ async def _open(part: Part, restic: Restic) -> list[Snapshot]:
         return await restic.snapshots()
     except NoRepository as error:
         if not part.job.may_create:
+            way = "start a host that has it" if part.mirroring else "mount it on this host, copy it from a former owner"
+            command = "state backup" if part.name == STATE else f"volume backup {part.name}"
             raise BackupError(
-                f"{error}, although it held backups; mount it on this host, copy it from a former owner, "
-                f"or start a new one with swarmctl volume backup {part.name} --init"
+                f"{error}, although it held backups; {way}, or start a new one with swarmctl {command} --init"
             ) from None
     log.info("creating the repository %s", part.access.repository)
     await restic.init()

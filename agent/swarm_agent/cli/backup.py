@@ -64,6 +64,8 @@ def backups(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         return
     console.print(_table(found))
     console.print(f"\nRepository: {found['Repository']}", soft_wrap=True)
+    for copy in found.get("Copies", ()):
+        console.print(f"  {jobs.place(copy)}", soft_wrap=True)
     if job := found.get("Job"):
         console.print(f"A {job['Action']} runs since {jobs.moment(job['StartedAt'])}. The list is from before it.")
     if next_at := found["Health"].get("NextAt"):

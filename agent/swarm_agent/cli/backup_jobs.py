@@ -11,7 +11,7 @@ from rich.console import Console
 
 from swarm_agent.model.backup_api import BUSY
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.words import counted
+from swarm_agent.model.words import counted, size_text
 
 from .client import Agent, CommandError
 
@@ -47,7 +47,7 @@ def wait(agent: Agent, console: Console | None, name: str, job: str) -> Json:
     """The job's outcome. With a console, it prints each step."""
     step = ""
     while True:
-        found = _read(agent, name)
+        found = read(agent, name)
         for outcome in found["Outcomes"]:
             if outcome["Job"] == job:
                 return dict(outcome)
@@ -60,7 +60,7 @@ def wait(agent: Agent, console: Console | None, name: str, job: str) -> Json:
         time.sleep(POLL)
 
 
-def _read(agent: Agent, name: str) -> Json:
+def read(agent: Agent, name: str) -> Json:
     deadline = time.monotonic() + PATIENCE
     while True:
         try:
@@ -101,6 +101,11 @@ def age(stamp: str) -> str:
 def described(snapshot: Json) -> str:
     kind = "dump" if snapshot["Dump"] else "backup"
     return f"{kind} {snapshot['ID'][:ID]} of {moment(snapshot['Time'])} ({age(snapshot['Time'])} old)"
+
+
+def place(copy: Json) -> str:
+    """Where a copy of a repository in the cluster is."""
+    return f"{copy.get('Hostname')}:{copy.get('Path')} ({size_text(copy['Size'])})"
 
 
 def ask_consent(question: str, *, given: bool) -> None:

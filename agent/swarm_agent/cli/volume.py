@@ -31,7 +31,7 @@ from swarm_agent.model.volumes import (
 )
 from swarm_agent.model.words import size_text
 
-from . import backup, transfer
+from . import backup, backup_jobs, transfer
 from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
 from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
 
@@ -206,8 +206,11 @@ def adopt(agent: Agent, console: Console, name: str, node: str, copy: str, empty
 def rm(agent: Agent, console: Console, names: list[str]) -> None:
     """Delete volumes with their data and the old copies of their moves. Backups and other copies stay."""
     for name in names:
+        backups = agent.optional(f"{path_of(name)}/backups") or {}
         _remove(agent, name, "")
         console.print(f"volume {name} is deleted")
+        for copy in backups.get("Copies", ()):
+            console.print(f"  its backups stay in {backup_jobs.place(copy)}", soft_wrap=True)
 
 
 def release(agent: Agent, console: Console, names: list[str]) -> None:

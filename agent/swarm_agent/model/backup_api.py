@@ -6,13 +6,14 @@
     POST   volumes/NAME/backups/refresh   RefreshRequest → Started        swarmctl volume backups
     POST   volumes/NAME/restore           VolumeRestoreRequest → Started  swarmctl volume restore
     GET    recovery/NODE?node=TARGET      list[Recovery]                  swarmctl volume recover
+    POST   state-backups                  StatePlanRequest                swarmctl state set, off
 
-A client polls the first path until `Outcomes` has its job.
+A client polls the first path until `Outcomes` has its job. In the first four, NAME may be `_state`.
 """
 
 from __future__ import annotations
 
-from .backups import Job, JobOutcome, Snapshot
+from .backups import Job, JobOutcome, RepositoryCopy, Snapshot
 from .base import Object, always
 
 BUSY = "busy"
@@ -33,6 +34,13 @@ class BackupHealth(Object, frozen=True):
     warning: str = ""  # one sentence if the last backup depends on one host, or lacks a folder
 
 
+class Unstarted(Object, frozen=True):
+    """Why a task of the volume has no container. `rejected`: its host has tried."""
+
+    reason: str = always(str)
+    rejected: bool = always(bool)
+
+
 class Backups(Object, frozen=True):
     volume: str = always(str)
     repository: str = always(str)
@@ -43,6 +51,12 @@ class Backups(Object, frozen=True):
     outcomes: list[JobOutcome] = always(list)
     snapshots: list[Snapshot] = always(list)
     listed_at: str = ""
+    copies: list[RepositoryCopy] = []
+    unstarted: Unstarted | None = None
+
+
+class StatePlanRequest(Object, frozen=True):
+    labels: dict[str, str] = {}  # as those of a service; none turn state backups off
 
 
 class BackupRequest(Object, frozen=True):
@@ -83,3 +97,4 @@ class Recovery(Object, frozen=True):
     snapshot: Snapshot | None = None
     problem: str = ""
     warnings: list[str] = []
+    missing_images: list[str] = []  # one sentence each; the data can come back, but its service cannot start

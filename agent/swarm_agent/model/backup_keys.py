@@ -26,7 +26,7 @@ class Keys:
 
 def read_keys(repository: str, secret: bytes) -> Keys:
     """Raises ValueError if the secret does not suit this kind of repository."""
-    if repository.startswith("/"):
+    if not repository.startswith(("s3:", "sftp:")):
         return Keys()
     text = secret.decode(errors="replace").replace("\r\n", "\n")
     blocks = [(found[1], found[0] + "\n") for found in _PEM.finditer(text)]

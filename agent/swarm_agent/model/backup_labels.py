@@ -1,6 +1,6 @@
 """The service labels that ask for backups.
 
-    swarm.backup.repository   s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH or /FOLDER
+    swarm.backup.repository   cluster, s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH or /FOLDER
     swarm.backup.password     the name of the secret with restic's password
     swarm.backup.keys         the name of the secret with the keys for S3 or SFTP
     swarm.backup.schedule     a cron expression (UTC); without it, backups run only on demand
@@ -19,7 +19,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from .backups import BackupPlan
+from .backups import CLUSTER, BackupPlan
 from .cron import Schedule
 from .extensions import read_duration
 
@@ -43,12 +43,16 @@ SFTP = re.compile(rf"sftp://(?P<user>\w[\w.-]*)@(?P<host>{_HOST})(?::(?P<port>\d
 """As in restic, the path is relative to the user's home unless it begins with two slashes."""
 
 
-def _repository(text: str) -> str:
+def read_repository(text: str) -> str:
+    """Raises ValueError."""
     place = text.strip().rstrip("/")
+    if place == CLUSTER:
+        return place
     if not any(form.fullmatch(place) for form in (_S3, SFTP, _FOLDER)) or ".." in place.split("/"):
         # Not quoted, because a wrong value may hold a password.
         raise ValueError(
-            "write s3:https://HOST/BUCKET, sftp://USER@HOST/PATH or an absolute folder, without spaces or passwords"
+            "write s3:https://HOST/BUCKET, sftp://USER@HOST/PATH, an absolute folder or cluster, "
+            "without spaces or passwords"
         )
     return place
 
@@ -91,7 +95,7 @@ def _text(text: str) -> str:
 
 
 _FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
-    REPOSITORY: ("repository", _repository),
+    REPOSITORY: ("repository", read_repository),
     PASSWORD: ("password_secret", _text),
     KEYS: ("keys_secret", _text),
     SCHEDULE: ("schedule", _schedule),
@@ -121,12 +125,12 @@ def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
 
 
 def _check_together(plan: BackupPlan, labels: Mapping[str, str]) -> None:
-    in_folder = plan.repository.startswith("/")
+    in_folder = plan.repository.startswith("/") or plan.repository == CLUSTER
     for name in (REPOSITORY, PASSWORD) if in_folder else (REPOSITORY, PASSWORD, KEYS):
         if name not in labels:
             raise ValueError(f"backups need the label {name}")
     if in_folder and KEYS in labels:
-        raise ValueError(f"label {KEYS} has no effect with a folder as the repository")
+        raise ValueError(f"label {KEYS} has no effect with a folder or the cluster as the repository")
     if COMMAND in labels and MAX_PAUSE in labels:
         raise ValueError(f"label {MAX_PAUSE} has no effect with {COMMAND}, which pauses nothing")
 

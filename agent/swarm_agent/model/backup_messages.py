@@ -5,8 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from . import levels
-from .backups import BackupPlan, Job, Snapshot
+from .backups import BackupPlan, Job, RepositoryCopy, Snapshot
 from .message import SessionMessage
+from .transfers import Source
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -20,6 +21,23 @@ class Access(msgspec.Struct, frozen=True):
         return f"Access({self.repository!r}, …)"
 
 
+class Mirroring(msgspec.Struct, frozen=True, kw_only=True):
+    """The other hosts of a job on a repository in the cluster. See `Job` and `BackupState`."""
+
+    identity: str = ""
+    needed: str = ""  # the id of a backup; a job that lacks it fails if a holder did not answer
+    holders: list[Source] = []
+    keepers: list[Source] = []
+
+
+class RepositoryGrant(msgspec.Struct, frozen=True, order=True):
+    """Admits a node to this host's copy of one repository during one job."""
+
+    name: str
+    job: str
+    node_id: str
+
+
 class Part(msgspec.Struct, frozen=True, kw_only=True):
     """One volume of a job."""
 
@@ -29,6 +47,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     job: Job
     plan: BackupPlan
     access: Access
+    mirroring: Mirroring | None = None
 
 
 class JobOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,6 +61,7 @@ class BackupOrders(SessionMessage, frozen=True, tag="backup-orders"):
     """All jobs of a host. It ends the others and deletes their folders."""
 
     orders: list[JobOrder] = []
+    grants: list[RepositoryGrant] = []
 
     @property
     def needs(self) -> int:
@@ -54,6 +74,9 @@ class PartResult(msgspec.Struct, frozen=True, kw_only=True):
     snapshot: Snapshot | None = None
     snapshots: list[Snapshot] | None = None  # None: the repository was not read
     on_host: bool = False  # it is a folder on one of the host's own disks
+    identity: str = ""  # of a repository in the cluster
+    keeper: str = ""  # the node that took the second copy
+    copy_error: str = ""  # why other nodes did not
 
 
 class JobProgress(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,3 +89,4 @@ class JobProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 class BackupReport(SessionMessage, frozen=True, tag="backup-report"):
     jobs: list[JobProgress] = []
+    repositories: dict[str, RepositoryCopy] | None = None  # by name; None: the host has not looked yet

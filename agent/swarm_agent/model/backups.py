@@ -17,6 +17,13 @@ MAX_LISTED = 200
 """How many of a volume's newest backups the store lists. Older ones stay in the repository."""
 
 
+CLUSTER = "cluster"
+"""The repository that the hosts keep themselves (docs/design/backups.md). From level 4 on."""
+
+STATE = "_state"
+"""The id and the name under which the cluster's own state is backed up. No volume can have that name."""
+
+
 class BackupPlan(Object, frozen=True):
     """What a service's labels ask for. `password_secret` and `keys_secret` are names."""
 
@@ -48,6 +55,7 @@ class JobAction(enum.StrEnum):
     BACKUP = "backup"
     LIST = "list"
     RESTORE = "restore"
+    COPY = "copy"  # gives a repository in the cluster its two copies again; any other job replaces it
 
 
 class Job(Object, frozen=True):
@@ -65,6 +73,9 @@ class Job(Object, frozen=True):
     to: str = ""  # the new volume that a restore creates; "" replaces this one's data
     recovery: bool = False  # a restore because the owner is lost
     committed: bool = False  # the restored data is the volume's new generation, and the host installs it
+    # For a repository in the cluster. These nodes admit the job's host to it.
+    holders: list[str] = []  # the other nodes that have a copy
+    keepers: list[str] = []  # the nodes that may take the second copy, best first
 
 
 class JobOutcome(Object, frozen=True):
@@ -77,9 +88,27 @@ class JobOutcome(Object, frozen=True):
     snapshot: Snapshot | None = None  # what a backup wrote; it may exist although a later step failed
 
 
+class RepositoryCopy(Object, frozen=True):
+    """A host's folder with a repository in the cluster."""
+
+    identity: str = ""  # SHA-256 of restic's file `config`; only copies with the same one can be merged
+    digest: str = ""  # of the names and sizes of all files
+    size: int = always(int)
+    path: str = ""
+    snapshots: list[str] = []  # the short ids of the newest backups
+    node_id: str = ""  # the leader adds these two
+    hostname: str = ""
+
+    SHORT: ClassVar[int] = 8
+    MAX_SNAPSHOTS: ClassVar[int] = 2 * MAX_LISTED
+
+    def has(self, snapshot: Snapshot) -> bool:
+        return snapshot.id[: self.SHORT] in self.snapshots
+
+
 class BackupState(Stored, frozen=True):
-    """The backups of one volume, whose id it shares. It outlives the service, so that the data can be restored.
-    Index: "node_id" (of the job)."""
+    """The backups of one volume, whose id it shares, or of `STATE`. It outlives the service, so that the data can be
+    restored. Index: "node_id" (of the job)."""
 
     KIND: ClassVar[str] = "volume backup"
 
@@ -97,3 +126,8 @@ class BackupState(Stored, frozen=True):
     outcomes: list[JobOutcome] = []  # of the last few jobs, newest first
     snapshots: list[Snapshot] = []  # newest first
     listed_at: str = ""
+    # For a repository in the cluster.
+    identity: str = ""  # see RepositoryCopy; the first job reports it
+    copies: list[RepositoryCopy] = []  # as the nodes last reported them
+    copy_error: str = ""  # why they are not where they belong
+    copy_at: str = ""  # no copy job starts before this time

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.management.server.signing import sign
+from swarm_agent.manager.backups.cluster_state import MIN_SECRET
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.objects import Cluster, Node, NodeDescription
@@ -40,8 +41,6 @@ from swarm_agent.store.view import View
 
 from .bootstrap import NewCluster, as_leader, sole_manager
 from .manager_role import ManagerRole
-
-MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
 
 
 async def save(manager: ManagerRole, secret: bytes) -> AsyncGenerator[bytes, None]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING
@@ -20,6 +20,7 @@ from swarm_agent.identity.certificates import CertificateHolder
 from swarm_agent.identity.renewal import Renewal
 from swarm_agent.identity.state import SavedState
 from swarm_agent.management.engine_streams import EngineStreams
+from swarm_agent.model.errors import NOT_A_MANAGER, Unavailable
 from swarm_agent.model.session import Assignments, GetImage, NotWelcome, OpenStream, ToNode, Welcome
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.samples import Samples
@@ -45,7 +46,9 @@ class Membership:
     def __init__(self, host: Host, state: SavedState, certificate: NodeCertificate, lock: bytes | None = None) -> None:
         settings, news = host.settings, NodeNews()
         node = self.node = LocalNode(host, state, certificate, lock)
-        self.workload = Workload(host, state, news, node.leader.post, lambda: node.certificates.current)
+        self.workload = Workload(
+            host, state, news, node.leader.post, lambda: node.certificates.current, partial(_save_state, node)
+        )
         plane = self.workload.data_plane
         self.streams = EngineStreams(settings.engine_socket, settings.socket, node.certificates.client_context)
         self.samples = Samples(self.workload.worker.statuses, self.workload.worker.data_root)
@@ -186,3 +189,11 @@ def _new_manager_role(host: Host, node: LocalNode, plane: DataPlane, renewal: Re
         api=host.api,
         gossip_port=host.settings.gossip_port,
     )
+
+
+async def _save_state(node: LocalNode, secret: bytes) -> AsyncGenerator[bytes, None]:
+    if node.manager is None:
+        raise Unavailable(NOT_A_MANAGER)
+    from . import backup  # imported lazily: it loads the manager's code, which workers do not need
+
+    return await backup.save(node.manager, secret)

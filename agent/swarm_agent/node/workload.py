@@ -7,7 +7,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from typing import Any, NoReturn
 
+from swarm_agent.backups import shelf_protocol
 from swarm_agent.backups.host import HostBackups
+from swarm_agent.backups.job import SaveState
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.container_names import configure_task
 from swarm_agent.dataplane.data_plane import DataPlane
@@ -41,6 +43,7 @@ class Workload:
         news: NodeNews,
         post: Callable[..., Awaitable[bytes]],
         certificate: Callable[[], NodeCertificate],
+        save_state: SaveState,
     ) -> None:
         settings, folder, engine = host.settings, host.folder, host.engine
         self.images = ImageSharing(
@@ -55,7 +58,12 @@ class Workload:
         self.volumes = VolumeKeeper(
             engine, certificate, settings.gossip_port, news.publish, lambda needed: self.worker.fetch(needed)
         )
-        guests = {GREETING: self.images.serve, moves.GREETING: self.volumes.serve}
+        self.backups = HostBackups(engine, self.volumes, news.publish, certificate, settings.gossip_port, save_state)
+        guests = {
+            GREETING: self.images.serve,
+            moves.GREETING: self.volumes.serve,
+            shelf_protocol.GREETING: self.backups.shelves.serve,
+        }
         self.data_plane: DataPlane = DataPlane(state, settings, on_data_path=news.description_changed, guests=guests)
         self.worker: Worker = Worker(
             engine=engine,
@@ -78,7 +86,6 @@ class Workload:
             self.data_plane, folder.router, lambda: certificate().key, lambda it: news.publish(RouterNews(report=it))
         )
         self.handlers[Routes] = lambda message: self.router.assign(message.table)
-        self.backups = HostBackups(engine, self.volumes, news.publish)
         self.handlers[BackupOrders] = self.backups.order
         self.started = False
         self._leaving = False
@@ -119,7 +126,7 @@ class Workload:
 
 async def remove_leftovers(host: Host, state: SavedState) -> None:
     """Remove what an earlier process left on this host. This needs neither a certificate nor a manager."""
-    workload = Workload(host, state, NodeNews(), _offline, _offline)
+    workload = Workload(host, state, NodeNews(), _offline, _offline, _offline)
     try:
         await workload.start()
     finally:

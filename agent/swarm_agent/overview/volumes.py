@@ -13,6 +13,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volumes import CopyInfo, HostVolumes, MovePhase, Volume, VolumeInfo, VolumeState, mounts_of
 from swarm_agent.store.view import Change, Reader
 
+from . import state_backups
 from .rows import GroupedRows
 from .schema import BackupRow, MoveRow, Problem, VolumeRow
 
@@ -63,6 +64,7 @@ class VolumeRows(GroupedRows[VolumeRow]):
     def _refresh_volumes(self, view: Reader, now: int) -> dict[str, VolumeRow | None]:
         volumes = [(info, health(view, info.id, now)) for info in listing(view)]
         self._problems = [problem for volume in volumes for problem in _problems_of(*volume)]
+        self._problems += state_backups.problems(view, now)
         return self.put("all", (_row(view, *volume) for volume in volumes))
 
 

@@ -115,6 +115,16 @@ class Tunnel:
             data += _not_empty(self._tls.recv(count - len(data)))
         return data
 
+    async def send_bytes(self, size: int, read: Callable[[int], bytes]) -> None:
+        """Send bytes whose number a message has announced. `read` runs in a thread."""
+        self._tls.settimeout(SILENCE)
+        await self._run(lambda: _pass_on(size, read, self._tls.sendall))
+
+    async def receive_bytes(self, size: int, write: Callable[[bytes], object]) -> None:
+        """The counterpart of `send_bytes`."""
+        self._tls.settimeout(SILENCE)
+        await self._run(lambda: _pass_on(size, self._tls.recv, write))
+
     async def carry(self, output: int, input_: int) -> None:
         """Send a program's output, and give it the peer's stream, until both have ended. Closes both descriptors."""
         self._tls.setblocking(False)
@@ -214,6 +224,13 @@ class _Relay:
 
     def _blocked(self, error: ssl.SSLError) -> tuple[int, int]:
         return self._tls.fileno(), select.POLLIN if isinstance(error, ssl.SSLWantReadError) else select.POLLOUT
+
+
+def _pass_on(size: int, read: Callable[[int], bytes], write: Callable[[bytes], object]) -> None:
+    while size > 0:
+        data = _not_empty(read(min(size, MAX_FRAME)))
+        write(data)
+        size -= len(data)
 
 
 def _length(header: bytes) -> int:

@@ -100,6 +100,9 @@ swarm_backup_key_file: >-
 swarm_backup_file: >-
   {{ backup_file if q("ansible.builtin.varnames", "^backup_file$")
      else "" }}
+swarm_backup_repository: ""
+swarm_backup_access_file: ""
+swarm_backup_id: ""
 swarm_snapshot_folder: "/run/swarm-agent"
 swarm_restore_host: >-
   {{ restore_host if q("ansible.builtin.varnames", "^restore_host$")

@@ -280,6 +280,18 @@ swarm_variables:
       started.
     type: str
     default: ""
+  swarm_backup_repository:
+    description: Repository of the scheduled state backups, from which C(restore.yml) reads instead of a file.
+    type: str
+    default: ""
+  swarm_backup_access_file:
+    description: File on the controller with the keys of that repository, for S3 or SFTP.
+    type: str
+    default: ""
+  swarm_backup_id:
+    description: State backup in that repository that C(restore.yml) takes. Empty means the newest.
+    type: str
+    default: ""
   swarm_snapshot_folder:
     description: Temporary folder on the host for backups.
     type: path

@@ -78,6 +78,7 @@ RIGHT: dict[str, Any] = {
     "/swarm/init": {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "10.1.1.1", "Spec": {}, "SubnetSize": 24},
     "/swarm/join": {"ListenAddr": "0.0.0.0:2377", "RemoteAddrs": ["10.1.1.1:2377"], "JoinToken": "t"},
     "/swarm/unlock": {"UnlockKey": "SWMKEY-1-x"},
+    "/swarm-agent/v1/state-backups": {"Labels": {"swarm.backup.repository": "cluster", "swarm.backup.password": "s"}},
     "/swarm-agent/v1/volumes/{id}/backups": {"Init": True},
     "/swarm-agent/v1/volumes/{id}/backups/refresh": {"Node": "n"},
     "/swarm-agent/v1/volumes/{id}/restore": {"Snapshot": "abcd", "To": "new", "Node": "n", "ReplaceGeneration": 1},

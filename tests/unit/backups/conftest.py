@@ -9,6 +9,7 @@ import pytest
 from aiohttp import web
 
 from swarm_agent.engine import EngineHttp
+from tests.unit.backups.bench import new_bench
 
 
 class BackupEngine:
@@ -87,3 +88,10 @@ async def engine():
         async with engine.client:
             yield engine
         await runner.cleanup()
+
+
+@pytest.fixture
+async def bench():
+    bench = await new_bench()
+    yield bench
+    await bench.store.close()

@@ -11,7 +11,8 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import places
+from . import keepers, places
+from .cluster_state import subject
 
 GRACE = 3600 * SECOND
 """How long after its scheduled time a missing backup is overdue."""
@@ -27,22 +28,25 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
     owed, coming = due_after(state, state.covered_to), due_after(state, rfc3339(now))
     # A retry does not hide that the backup is overdue.
     overdue = owed is not None and now > owed + (GRACE_WHILE_RUNNING if running and not state.failure else GRACE)
+    uncopied = keepers.problem(state)
     if state.failure is not None:
         word, problem = "failed", f"the last backup failed: {state.failure.error}"
     elif overdue:
         word, problem = "overdue", f"the backup that was due at {rfc3339(owed or 0)[:16]}Z is missing"
+    elif uncopied:
+        word, problem = "failed", uncopied
     else:
         word, problem = "ok" if state.last is not None else "waiting", ""
     return BackupHealth(
         state=word,
         running=running,
-        failed=state.failure is not None,
+        failed=word == "failed",
         overdue=overdue,
         last=state.last,
         schedule=state.plan.schedule,
         next_at=rfc3339(coming) if coming is not None else "",
         problem=problem,
-        warning=_warning(view, state, volume) if (volume := view.get(Volume, volume_id)) else "",
+        warning=_warning(view, state, volume) if (volume := subject(view, volume_id)) else "",
     )
 
 
@@ -52,7 +56,9 @@ def _warning(view: Reader, state: BackupState, volume: Volume) -> str:
     users = services_of(view, volume.name) if found is not None and found.beside and not state.plan.command else []
     folders = sorted({folder for service in users for folder in folders_outside(view, service, volume)})
     lacks = f"the backups lack {', '.join(folders)}, which is in an anonymous volume" if folders else ""
-    return "; ".join(filter(None, (lacks, places.warning(state, volume.hostname))))
+    return "; ".join(
+        filter(None, (lacks, places.warning(state, volume.hostname), keepers.warning(view, state, volume)))
+    )
 
 
 def due_after(state: BackupState, time: str) -> int | None:

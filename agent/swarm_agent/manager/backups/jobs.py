@@ -11,7 +11,7 @@ from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup_api import BUSY, Started
 from swarm_agent.model.backup_labels import PASSWORD, REPOSITORY
-from swarm_agent.model.backups import BackupState, Job, JobAction, JobOutcome, Snapshot
+from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction, JobOutcome, Snapshot
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Task
@@ -20,10 +20,12 @@ from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import places
+from . import keepers, places
+from .cluster_state import find_subject
 
 ATTEMPTS = 3  # of a scheduled backup
 RETRY_AFTER = 5 * 60 * SECOND
+COPY_AGAIN, COPY_RETRY = 5 * SECOND, 120 * SECOND  # between copy jobs, after a success and after a failure
 OUTCOMES = 5  # kept for clients that wait for a job
 
 
@@ -50,9 +52,9 @@ def is_lost(view: Reader, node_id: str) -> bool:
 
 
 def begin(tx: Tx, volume: Volume, job: Job) -> None:
-    """Give the volume this job. It replaces the job of a lost host. Raises Conflict."""
+    """Give the volume this job. It replaces a copy job, and the job of a lost host. Raises Conflict."""
     state = state_of(tx, volume)
-    if state.job is not None:
+    if state.job is not None and state.job.action is not JobAction.COPY:
         host = records.hostname(tx, state.job.node_id)
         if not is_lost(tx, state.job.node_id):
             raise HasJob(
@@ -64,6 +66,7 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
         plans.access(tx, state.plan, volume.name)
     except ValueError as error:
         raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
+    job = keepers.with_peers(tx, state, volume, job)
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
 
 
@@ -72,7 +75,7 @@ def start_backup(
 ) -> Started:
     """Back up the volume together with the others of its task. Raises Conflict."""
     plan = state_of(tx, volume).plan
-    group = [records.find_volume(tx, name) for name in use.together] if use is not None else [volume]
+    group = [find_subject(tx, name) for name in use.together] if use is not None else [volume]
     for member in group:
         _check_source(tx, member, volume.node_id)
     container = _container(tx, volume, use) if plan.command else ""
@@ -109,8 +112,19 @@ def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Sta
     job = Job(id=new_id(rng), action=JobAction.LIST, node_id=node.id, started_at=tx.now)
     state, host = state_of(tx, volume), records.hostname(tx, node.id)
     stayed = places.is_unplaced(state) and node.id != volume.node_id  # the folder may be on the owner's own disk
+    if state.plan.repository == CLUSTER:
+        stayed = node.id != volume.node_id and all(it.node_id == volume.node_id for it in state.copies)
     begin(tx, volume, replace(job, may_create=stayed or places.may_be_missing(state, host)))
     return Started(job=job.id, volumes=[volume.name], hostname=host)
+
+
+def start_copy(tx: Tx, volume: Volume, rng: random.Random) -> None:
+    """Start a copy job if the repository needs one. It needs no secret, so it also works after the service is gone."""
+    state = tx.get(BackupState, volume.id)
+    if state is not None and keepers.needs_copy(tx, state, volume, tx.now):
+        node_id = keepers.best_holder(tx, state, volume)
+        job = Job(id=new_id(rng), action=JobAction.COPY, node_id=node_id, started_at=tx.now)
+        tx.update(replace(state, job=keepers.with_peers(tx, state, volume, job)))
 
 
 def cancel(tx: Tx, volume: Volume) -> None:
@@ -129,6 +143,9 @@ def ended(state: BackupState, now: str, error: str = "", written: Snapshot | Non
     """The state after its job. `written`: the snapshot that a backup wrote."""
     job = state.job
     assert job is not None
+    if job.action is JobAction.COPY:
+        again = parse_rfc3339(now) + (COPY_RETRY if error else COPY_AGAIN)
+        return replace(state, job=None, copy_error=error, copy_at=rfc3339(again))
     outcome = JobOutcome(job=job.id, action=job.action, ended_at=now, error=error, snapshot=written)
     state = replace(state, job=None, outcomes=[outcome, *state.outcomes][:OUTCOMES])
     if job.action is not JobAction.BACKUP:

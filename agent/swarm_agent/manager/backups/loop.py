@@ -11,19 +11,22 @@ from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.backup_messages import BackupReport, JobProgress
-from swarm_agent.model.backups import BackupState
+from swarm_agent.model.backups import STATE, BackupState
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Service
-from swarm_agent.model.times import rfc3339
+from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
 
-from . import jobs, steps
+from . import cluster_state, jobs, keepers, steps
+from .cluster_state import subject
 
 log = logging.getLogger(__name__)
 
 PERIOD = 5.0  # seconds between looks at the schedules and at hosts that are down
+REPORT_LAG = 5 * SECOND  # how long a result waits for the report of the host that took the second copy
 
 
 class BackupLoop(SingleLoop):
@@ -35,33 +38,59 @@ class BackupLoop(SingleLoop):
     def __init__(self, store: Store, reports: HostReports, *, clock: Clock, rng: random.Random) -> None:
         super().__init__(store)
         self._reports, self._clock, self._rng = reports, clock, rng
+        self._waiting: dict[str, int] = {}  # since when a result waits, by volume id
         reports.listen(BackupReport, lambda _: self.wake())
 
     async def reconcile(self) -> None:
         view, now = self._store.view(), rfc3339(self._clock())
         for state in view.all(BackupState):
-            if view.get(Volume, state.id) is None:
+            if subject(view, state.id) is None:
                 await self._store.update(partial(Tx.delete, kind=BackupState, id_=state.id))
-        volumes = view.all(Volume)
-        uses = plans.uses(view) if volumes else {}
+        volumes = [*view.all(Volume), *filter(None, [subject(view, STATE)])]
+        uses = cluster_state.uses(view)
         for volume in volumes:
             known, use = view.get(BackupState, volume.id), uses.get(volume.name)
-            if steps.declared(known, volume, use, now) != known or (known is not None and known.job is not None):
+            has_news = known is not None and (known.job is not None or self._observed(view, known, volume) != known)
+            if has_news or steps.declared(known, volume, use, now) != known:
                 _log(volume, known, await self._store.update(partial(self._advance, volume.id, use)))
         for volume in volumes:
             known, use = self._store.view().get(BackupState, volume.id), uses.get(volume.name)
             if known is not None and use is not None and steps.is_due(known, now):
                 await self._start(volume.id, use)
+            elif known is not None and keepers.needs_copy(self._store.view(), known, volume, now):
+                await self._store.update(partial(jobs.start_copy, volume=volume, rng=self._rng))
         self.every = PERIOD if self._store.view().all(BackupState) else None
 
     def _advance(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
-        volume, known = tx.get(Volume, volume_id), tx.get(BackupState, volume_id)
+        volume, known = subject(tx, volume_id), tx.get(BackupState, volume_id)
+        if volume_id == STATE and known is not None:
+            use = cluster_state.coverage(known.plan)  # a user may have changed it since `use` was read
         if volume is None or (state := steps.declared(known, volume, use, tx.now)) is None:
             return None
         if known is None:
             return tx.create(state)
-        state = steps.follow(tx, state, volume, self._progress(state), self._rng)
+        progress = self._progress(state)
+        state = steps.follow(
+            tx, state, volume, None if self._is_early(state, volume, progress) else progress, self._rng
+        )
+        state = self._observed(tx, state, volume)
         return tx.update(state) if state != known else known
+
+    def _observed(self, view: Reader, state: BackupState, volume: Volume) -> BackupState:
+        return keepers.observed(view, state, volume, self._reports.latest(BackupReport))
+
+    def _is_early(self, state: BackupState, volume: Volume, progress: JobProgress | None) -> bool:
+        """Whether a result has overtaken its keeper's report. The backup would seem to be on one host for a moment."""
+
+        def digest(node_id: str) -> str:
+            report = self._reports.latest(BackupReport).get(node_id, BackupReport())
+            return copy.digest if (copy := (report.repositories or {}).get(volume.name)) else ""
+
+        keeper = next((it.keeper for it in progress.results if it.volume_id == volume.id), "") if progress else ""
+        since = self._waiting.pop(volume.id, self._clock())
+        if state.job and keeper and digest(keeper) != digest(state.job.node_id) and self._clock() - since < REPORT_LAG:
+            self._waiting[volume.id] = since
+        return volume.id in self._waiting
 
     def _progress(self, state: BackupState) -> JobProgress | None:
         """Only the job's own host can report on it."""
@@ -71,7 +100,7 @@ class BackupLoop(SingleLoop):
 
     async def _start(self, volume_id: str, use: plans.Coverage) -> None:
         def start(tx: Tx, error: str = "") -> None:
-            if (volume := tx.get(Volume, volume_id)) is not None and error:
+            if (volume := subject(tx, volume_id)) is not None and error:
                 steps.not_started(tx, volume, error)
             elif volume is not None:
                 steps.start_due(tx, volume, use, self._rng)
@@ -86,6 +115,8 @@ class BackupLoop(SingleLoop):
 
 
 def _log(volume: Volume, before: BackupState | None, after: BackupState | None) -> None:
+    if before is not None and after is not None and after.copy_error not in ("", before.copy_error):
+        log.warning("cannot copy the backups of %s to another host: %s", volume.name, after.copy_error)
     if before is not None and after is not None and after.outcomes[:1] != before.outcomes[:1]:
         outcome = after.outcomes[0]
         level, result = (logging.WARNING, f"failed: {outcome.error}") if outcome.error else (logging.INFO, "succeeded")

@@ -8,11 +8,14 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.backup_messages import BackupOrders, JobOrder, Part
-from swarm_agent.model.backups import BackupState
+from swarm_agent.model.backup_messages import Access, BackupOrders, JobOrder, Mirroring, Part, RepositoryGrant
+from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction
 from swarm_agent.model.objects import Node
+from swarm_agent.model.transfers import Source
 from swarm_agent.model.volumes import DataOrigin, Volume
 from swarm_agent.store.view import Reader
+
+from .cluster_state import subject
 
 
 def orders_for(view: Reader, node: Node) -> BackupOrders | None:
@@ -21,18 +24,49 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
     kept = [it for it in view.find(Volume, node_id=node.id) if it.origin is DataOrigin.RESTORE]
     parts: dict[str, list[Part]] = {volume.copy_id: [] for volume in kept}
     for state in view.find(BackupState, node_id=node.id):
-        volume = view.get(Volume, state.id)
+        volume = subject(view, state.id)
         if volume is not None and state.job is not None and not state.job.committed:
             with contextlib.suppress(ValueError):  # a secret is gone, so the loop ends the job
-                access, job = plans.access(view, state.plan, volume.name), replace(state.job, step="")
-                part = Part(
-                    volume_id=volume.id, name=volume.name, series=state.series, job=job, plan=state.plan, access=access
-                )
-                parts.setdefault(job.id, []).append(part)
+                part = _part(view, state, state.job, volume)
+                parts.setdefault(state.job.id, []).append(part)
     if not parts and not view.all(BackupState):
         return None
     orders = [JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
-    return BackupOrders(orders=orders)
+    return BackupOrders(orders=orders, grants=_grants(view, node))
+
+
+def _part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
+    access = Access(CLUSTER, b"") if job.action is JobAction.COPY else plans.access(view, state.plan, volume.name)
+    return Part(
+        volume_id=volume.id,
+        name=volume.name,
+        series=state.series,
+        job=replace(job, step=""),
+        plan=state.plan,
+        access=access,
+        mirroring=_mirroring(view, state, job) if state.plan.repository == CLUSTER else None,
+    )
+
+
+def _mirroring(view: Reader, state: BackupState, job: Job) -> Mirroring:
+    def hosts(ids: list[str]) -> list[Source]:
+        return [Source(id_, it.description.hostname, it.status.addr) for id_ in ids if (it := view.get(Node, id_))]
+
+    needed = job.snapshot or state.last
+    return Mirroring(
+        identity=state.identity,
+        needed=needed.id if needed else "",
+        holders=hosts(job.holders),
+        keepers=hosts(job.keepers),
+    )
+
+
+def _grants(view: Reader, node: Node) -> list[RepositoryGrant]:
+    return sorted(
+        RepositoryGrant(volume.name, job.id, job.node_id)
+        for state in view.all(BackupState)
+        if (job := state.job) and node.id in (*job.holders, *job.keepers) and (volume := subject(view, state.id))
+    )
 
 
 FEED = Feed(kinds=(BackupState, Volume), compute=orders_for)

@@ -20,7 +20,7 @@ from swarm_agent.model.volumes import NAME, DataOrigin, HostVolumes, Volume, Vol
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import jobs, places
+from . import comeback, jobs, keepers, places
 
 MIN_PREFIX = 4  # characters of a backup's id
 
@@ -68,11 +68,13 @@ def _is_outdated(view: Reader, volume: Volume) -> bool:
 
 
 def reader(view: Reader, volume: Volume, term: str) -> Node:
-    """The node that reads the volume's repository: the one named, else the owner, else any. Raises Conflict."""
+    """The node that reads the volume's repository: the one named, else the owner, a keeper or any. Raises Conflict."""
     if term:
         return _ready(view, term)
     owner = view.get(Node, volume.node_id)
-    for node in (owner, *sorted(view.all(Node), key=lambda node: not accepts_tasks(node))):
+    state = view.get(BackupState, volume.id)
+    keeper = view.get(Node, keepers.best_holder(view, state, volume)) if state is not None else None
+    for node in (owner, keeper, *sorted(view.all(Node), key=lambda node: not accepts_tasks(node))):
         if node is not None and not node_is_lost(node):
             return node
     raise Conflict("all nodes are down")
@@ -176,7 +178,11 @@ def recovery(view: Reader, lost: str, target: str, now: int) -> list[Recovery]:
         state = view.get(BackupState, volume.id)
         snapshot = jobs.newest(state) if state is not None else None
         entry = Recovery(
-            volume=volume.name, generation=volume.generation, configured=state is not None, snapshot=snapshot
+            volume=volume.name,
+            generation=volume.generation,
+            configured=state is not None,
+            snapshot=snapshot,
+            missing_images=comeback.missing_images(view, volume),
         )
         try:
             placed[volume.id] = _target(view, volume, target, room, placed)

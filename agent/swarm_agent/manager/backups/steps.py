@@ -11,16 +11,26 @@ from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup_messages import JobProgress, PartResult
-from swarm_agent.model.backups import MAX_LISTED, BackupState, Job, JobAction, JobOutcome, Snapshot
+from swarm_agent.model.backups import (
+    CLUSTER,
+    MAX_LISTED,
+    STATE,
+    BackupPlan,
+    BackupState,
+    Job,
+    JobAction,
+    JobOutcome,
+    Snapshot,
+)
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.levels import V0_6
-from swarm_agent.model.objects import Node
+from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import jobs, places, restores
+from . import cluster_state, jobs, places, restores
 from .health import due_after
 
 DOWN_FOR = 60.0
@@ -39,14 +49,32 @@ def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | No
         state = BackupState(id=volume.id, plan=use.plan, series=volume.id, scheduled_to=now, covered_to=now)
     plan = use.plan if use is not None else replace(state.plan, schedule="")
     series = f"{volume.id}-{volume.emptied}" if volume.emptied else volume.id
+    series = state.series if volume.id == STATE else series
     if plan.repository != state.plan.repository or series != state.series:
         state = jobs.ended(state, now, "the repository or the volume has changed") if state.job else state
         listed = state.snapshots if plan.repository == state.plan.repository else []
         state = replace(state, series=series, last=None, failure=None, snapshots=listed)
+    if plan.repository != state.plan.repository:
+        state = replace(state, identity="", copies=[], copy_error="", copy_at="")
     if plan.schedule != state.plan.schedule:
         failure = state.failure if use is not None else None
         state = replace(state, scheduled_to=now, covered_to=now, retry_at="", failures=0, failure=failure)
     return replace(state, plan=plan)
+
+
+def declare_state(tx: Tx, plan: BackupPlan | None) -> None:
+    """Set the plan of the state backups. Their series is the cluster's id."""
+    known = tx.get(BackupState, STATE)
+    if plan == (known.plan if known is not None else None):
+        return
+    if plan is None:
+        tx.delete(BackupState, STATE)
+    elif known is None:
+        tx.create(
+            BackupState(id=STATE, plan=plan, series=tx.all(Cluster)[0].id, scheduled_to=tx.now, covered_to=tx.now)
+        )
+    else:
+        tx.update(declared(known, cluster_state.as_volume(tx, known), cluster_state.coverage(plan), tx.now) or known)
 
 
 # --- a running job ---------------------------------------------------------------------------------------------------
@@ -69,6 +97,8 @@ def follow(tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | N
 
 
 def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
+    if job.action is JobAction.COPY:
+        return _gone(tx, job, tx.now)
     if volume.generation != job.generation and job.action is not JobAction.LIST and not job.to:
         return "the volume was moved or replaced meanwhile"
     try:
@@ -90,19 +120,33 @@ def _finished(
     tx: Tx, state: BackupState, job: Job, volume: Volume, result: PartResult, rng: random.Random
 ) -> BackupState:
     error = _text(result.error)
+    if job.action is JobAction.COPY:
+        return jobs.ended(state, tx.now, error or _text(result.copy_error))
+    if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity):
+        state = replace(state, identity=result.identity)
     if result.snapshots is not None:
         listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(it))]
         state = _with_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
     if job.action is JobAction.BACKUP:
         written = _checked(result.snapshot) if result.snapshot is not None else None
         written = _placed(state, written)
-        return jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
+        state = jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
+        is_alone = state.plan.repository == CLUSTER and not result.keeper and len(tx.all(Node)) > 1
+        return _uncopied(state, records.hostname(tx, job.node_id), result) if written and is_alone else state
     if job.action is JobAction.RESTORE and not error:
         try:
             return replace(state, job=restores.commit(tx, volume, job, rng))
         except ClusterError as refusal:
             error = str(refusal)
     return jobs.ended(state, tx.now, error)
+
+
+def _uncopied(state: BackupState, host: str, result: PartResult) -> BackupState:
+    """The state after a backup that reached no second host. Its command fails, and a copy job mends it."""
+    reason = _text(result.copy_error) or "all other hosts are down"
+    outcome, *earlier = state.outcomes
+    error = "; ".join(filter(None, (outcome.error, f"the backup is only on {host}: {reason}")))
+    return replace(state, copy_error=reason, outcomes=[replace(outcome, error=error), *earlier])
 
 
 def _with_list(tx: Tx, state: BackupState, listed: list[Snapshot], host: str, *, on_host: bool) -> BackupState:
@@ -153,7 +197,8 @@ def _checked(snapshot: Snapshot) -> Snapshot | None:
 
 
 def is_due(state: BackupState, now: str) -> bool:
-    return state.job is None and (_is_scheduled(state, now) or "" < state.retry_at <= now)
+    is_free = state.job is None or state.job.action is JobAction.COPY
+    return is_free and (_is_scheduled(state, now) or "" < state.retry_at <= now)
 
 
 def _is_scheduled(state: BackupState, now: str) -> bool:
@@ -165,7 +210,7 @@ def start_due(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -
     """Start the volume's scheduled backup. Missed times give one backup. Raises ClusterError."""
     if is_due(jobs.state_of(tx, volume), tx.now):
         for name in jobs.start_backup(tx, volume, use, rng).volumes:
-            tx.update(_attempted(jobs.state_of(tx, records.find_volume(tx, name)), tx.now))
+            tx.update(_attempted(jobs.state_of(tx, cluster_state.find_subject(tx, name)), tx.now))
 
 
 def not_started(tx: Tx, volume: Volume, error: str) -> None:

@@ -11,13 +11,16 @@ from swarm_agent.manager.predicates import is_live
 from swarm_agent.model import backup_labels, volumes
 from swarm_agent.model.backup_keys import read_keys
 from swarm_agent.model.backup_messages import Access
-from swarm_agent.model.backups import BackupPlan
+from swarm_agent.model.backups import CLUSTER, STATE, BackupPlan, BackupState
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.kept_folders import is_inside, is_kept
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.store.view import Reader
+
+from . import levels
 
 
 class Coverage(NamedTuple):
@@ -88,11 +91,17 @@ def _secret(view: Reader, label: str, name: str) -> bytes:
 
 
 def check_unused(view: Reader, secret: Secret) -> None:
-    """Raise InvalidArgument if a service's backups need this secret."""
+    """Raise InvalidArgument if backups need this secret."""
+    if (state := view.get(BackupState, STATE)) is not None and _needs(state.plan, secret):
+        raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the state backups; see swarmctl state --help")
     for service in view.all(Service):
         plan = _plan(view, service.spec)
-        if plan is not None and secret.spec.name.lower() in (plan.password_secret.lower(), plan.keys_secret.lower()):
+        if plan is not None and _needs(plan, secret):
             raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the backups of {service.spec.name}")
+
+
+def _needs(plan: BackupPlan, secret: Secret) -> bool:
+    return secret.spec.name.lower() in (plan.password_secret.lower(), plan.keys_secret.lower())
 
 
 @concerning("Labels")
@@ -109,6 +118,8 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
         )
     try:
         if backup_labels.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
+            if plan.repository == CLUSTER:
+                levels.require(view, V0_6, f"the backup repository {CLUSTER}")
             _check_mounts(spec, plan)
             _check_others(view, spec, plan)
             access(view, plan, "")

@@ -1,0 +1,86 @@
+"""Gets a state backup out of its repository when no cluster runs. Blocking.
+
+Workers may keep the repository, but must not see its password. So they pack it, and the restoring host opens it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import tempfile
+import zipfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from swarm_agent.model.backup_labels import read_repository
+from swarm_agent.model.backup_messages import Access
+from swarm_agent.model.backups import CLUSTER, STATE, Snapshot
+from swarm_agent.volumes.store import VolumeStore
+
+from . import repository, room
+from .errors import BackupError
+from .restic import DUMP, Restic
+from .shelf import HOME, Shelf
+
+
+def pack(data_root: Path, file: Path) -> bool:
+    """Write this host's copy as a ZIP file. Returns whether it has one."""
+    shelf = Shelf(VolumeStore(data_root).home / HOME / STATE)
+    if not (content := shelf.content()).identity:
+        return False
+    file.touch(mode=0o600)
+    with zipfile.ZipFile(file, "w", strict_timestamps=False) as packed:
+        for name in content.files:
+            packed.write(shelf.path / name, name)
+    return True
+
+
+def fetch(sources: Sequence[str], password: bytes, keys: bytes, wanted: str, file: Path) -> tuple[Snapshot, list[str]]:
+    """Write the newest backup whose id begins with `wanted`. Also returns why sources could not be read. Raises
+    BackupError, OSError."""
+    found: dict[Snapshot, list[Restic]] = {}
+    errors = []
+    with contextlib.ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        for source in sources:
+            try:
+                scratch = Path(tempfile.mkdtemp(dir=work))
+                access = Access(_location(source, scratch), password, keys)
+                restic = Restic(stack.enter_context(repository.opened(access, scratch)))
+                for snapshot in asyncio.run(restic.snapshots()):
+                    found.setdefault(snapshot, []).append(restic)
+            except (BackupError, ValueError, zipfile.BadZipFile) as error:
+                errors.append(f"{source}: {error}" if Path(source).is_file() else str(error))
+        chosen = _newest([it for it in found if it.id.startswith(wanted)], wanted, errors)
+        for restic in found[chosen]:
+            try:
+                asyncio.run(restic.restore(chosen.id, target := Path(tempfile.mkdtemp(dir=work))))
+            except BackupError as error:
+                errors.append(str(error))
+            else:
+                file.touch(mode=0o600)
+                shutil.copyfile(target / DUMP, file)
+                return chosen, errors
+    raise BackupError("; ".join(errors))
+
+
+def _location(source: str, scratch: Path) -> str:
+    if not Path(source).is_file():
+        if (place := read_repository(source)) == CLUSTER:
+            raise BackupError("the hosts keep that repository; use restore.yml, or the files of swarmctl state pack")
+        return f"{place}/{STATE}"
+    with zipfile.ZipFile(source) as packed:
+        room.require(scratch, sum(it.file_size for it in packed.infolist()))
+        packed.extractall(scratch / STATE)  # zipfile makes no links, and keeps all names below the folder
+    return str(scratch / STATE)
+
+
+def _newest(found: list[Snapshot], wanted: str, errors: list[str]) -> Snapshot:
+    by_cluster = {it.series: it for it in sorted(found, key=lambda it: it.time)}
+    if not by_cluster:
+        raise BackupError("; ".join([f"found no state backup {wanted}".strip(), *errors]))
+    if len(by_cluster) > 1:
+        newest = ", ".join(f"{it.id[:8]} of {it.time[:19]}Z (cluster {it.series})" for it in by_cluster.values())
+        raise BackupError(f"there are backups of several clusters; name one with --backup or swarm_backup_id: {newest}")
+    return by_cluster.popitem()[1]

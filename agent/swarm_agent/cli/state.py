@@ -1,0 +1,103 @@
+"""State backups: the cluster saves its services, secrets and certificates to a restic repository, on a schedule.
+
+    swarmctl state set --repository cluster --password SECRET
+    swarmctl state backups
+
+Keep a copy of the password outside the cluster. restore.yml rebuilds a lost cluster from such a backup."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from rich.console import Console
+
+from swarm_agent.model.backup_labels import KEEP, KEYS, PASSWORD, REPOSITORY, SCHEDULE
+from swarm_agent.model.backups import STATE
+from swarm_agent.model.errors import ClusterError
+
+from . import backup as volume_backups
+from . import backup_jobs as jobs
+from .client import Agent, CommandError, Commands, add_command, add_group, add_json
+from .snapshot import VARIABLE, inspect, secret_of, show
+
+PLAN = "/swarm-agent/v1/state-backups"
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "state", "back up the cluster's state on a schedule", __doc__)
+    parser = add_command(actions, "set", set_plan, "turn state backups on, or change them")
+    parser.add_argument("--repository", required=True, help="cluster, s3:URL, sftp://USER@HOST/PATH or /FOLDER")
+    parser.add_argument("--password", required=True, metavar="SECRET", help="the name of the secret with the password")
+    parser.add_argument("--keys", metavar="SECRET", help="the name of the secret with the keys for S3 or SFTP")
+    parser.add_argument("--schedule", default="@hourly", help="a cron expression, in UTC (default: %(default)s)")
+    parser.add_argument("--keep", default="last=24,daily=7", help="as in swarm.backup.keep (default: %(default)s)")
+    add_command(actions, "off", off, "make no more state backups")
+    either = add_command(actions, "backup", backup, "make a state backup now").add_mutually_exclusive_group()
+    either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
+    either.add_argument("--cancel", action="store_true", help="end the running state backup instead")
+    add_json(add_command(actions, "backups", backups, "list the state backups"))
+    parser = add_command(actions, "pack", pack, "put this host's copy of the state backups into a file")
+    parser.add_argument("file", type=Path, metavar="FILE")
+    parser = add_command(actions, "fetch", fetch, "write a state backup to a file, without a cluster")
+    parser.add_argument("file", type=Path, metavar="FILE")
+    parser.add_argument("sources", nargs="+", metavar="SOURCE", help="a repository, or a file from `state pack`")
+    parser.add_argument("--backup", dest="wanted", metavar="ID", default="", help="which one (default: the newest)")
+    parser.add_argument("--key-file", type=Path, help=f"file with the password (default: ${VARIABLE} or a prompt)")
+    parser.add_argument("--access-file", type=Path, help="file with the keys for S3 or SFTP")
+
+
+def set_plan(
+    agent: Agent, console: Console, repository: str, password: str, keys: str | None, schedule: str, keep: str
+) -> None:
+    """Set all options of the state backups, and make one backup to show that they work."""
+    labels = {REPOSITORY: repository, PASSWORD: password, KEYS: keys, SCHEDULE: schedule, KEEP: keep}
+    agent.json(PLAN, {"Labels": {name: text for name, text in labels.items() if text is not None}})
+    console.print(f"State backups are on. Keep a copy of secret {password} outside the cluster.", soft_wrap=True)
+    backup(agent, console, init=False, cancel=False)
+
+
+def off(agent: Agent, console: Console) -> None:
+    """Make no more state backups. The existing ones stay in their repository."""
+    agent.json(PLAN, {"Labels": {}})
+    console.print("State backups are off.")
+
+
+def backup(agent: Agent, console: Console, init: bool, cancel: bool) -> None:
+    """Make a state backup now. It goes on if you interrupt this command."""
+    volume_backups.backup(agent, console, STATE, init, cancel)
+
+
+def backups(agent: Agent, console: Console, as_json: bool) -> None:
+    """List the state backups, newest first."""
+    volume_backups.backups(agent, console, STATE, as_json)
+
+
+def pack(agent: Agent, console: Console, file: Path) -> None:
+    """Put this host's copy of the repository `cluster` into a file for `state fetch`. It needs no password.
+
+    A host without a copy writes no file."""
+    from swarm_agent.backups import state_files  # only hosts can import it
+
+    try:
+        found = state_files.pack(Path(agent.json("/info")["DockerRootDir"]), file)
+    except OSError as error:
+        raise CommandError(f"{error.filename or file}: {error.strerror}") from None
+    console.print(f"The state backups are in {file}." if found else "This host keeps no state backups.")
+
+
+def fetch(
+    console: Console, file: Path, sources: list[str], wanted: str, key_file: Path | None, access_file: Path | None
+) -> None:
+    """Write the newest state backup of all sources to FILE, for `snapshot restore`."""
+    from swarm_agent.backups import state_files  # only hosts can import it
+
+    password = secret_of(key_file).strip()
+    try:
+        keys = access_file.read_bytes() if access_file else b""
+        found, unread = state_files.fetch(sources, password, keys, wanted, file)
+    except (ClusterError, OSError) as error:
+        raise CommandError(str(error)) from None
+    for text in unread:
+        console.print(f"Warning: {text}", soft_wrap=True)
+    console.print(f"State backup {found.id[: jobs.ID]} is {jobs.age(found.time)} old.")
+    show(file, *inspect(file, password), console)

@@ -1,0 +1,72 @@
+"""State backups. The jobs treat the cluster's state as a volume that one of the managers owns and dumps."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.predicates import is_drained, node_is_lost
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backup_labels import COMMAND, MAX_PAUSE, PREFIX, VOLUMES, read_plan
+from swarm_agent.model.backups import STATE, BackupPlan, BackupState
+from swarm_agent.model.errors import BadRequest, Conflict
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.objects import Node
+from swarm_agent.model.volumes import Volume, VolumeState
+from swarm_agent.store.view import Reader
+
+MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
+
+
+def plan_in(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
+    """The plan that these labels ask for; None without labels. Raises BadRequest, FailedPrecondition."""
+    for name in labels:
+        if name in (COMMAND, MAX_PAUSE, VOLUMES) or not name.startswith(PREFIX):
+            raise BadRequest(f"label {name} has no effect on state backups")
+    try:
+        if (plan := read_plan(labels)) is None:
+            return None
+        levels.require(view, V0_6, "a scheduled state backup")
+        if len(plans.access(view, plan, STATE).password.strip()) < MIN_SECRET:
+            raise ValueError(f"the password in secret {plan.password_secret} must have at least {MIN_SECRET} bytes")
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    return plan
+
+
+def coverage(plan: BackupPlan) -> plans.Coverage:
+    return plans.Coverage("", plan, (STATE,))
+
+
+def uses(view: Reader) -> dict[str, plans.Coverage]:
+    """All that is backed up, by name."""
+    state = view.get(BackupState, STATE)
+    return (plans.uses(view) if view.all(Volume) else {}) | ({STATE: coverage(state.plan)} if state else {})
+
+
+def as_volume(view: Reader, state: BackupState) -> Volume:
+    """A record that is never stored. Its owner is a manager, if possible the one that has the earlier backups."""
+    near = {it.hostname for it in state.copies} | {state.last.hostname if state.last else None}
+    manager = min(
+        view.find(Node, manages="yes"),
+        key=lambda it: (node_is_lost(it), is_drained(it), it.description.hostname not in near, it.id),
+        default=None,
+    )
+    owner = manager.id if manager is not None else ""
+    return Volume(id=STATE, name=STATE, state=VolumeState.READY, node_id=owner, hostname=records.hostname(view, owner))
+
+
+def subject(view: Reader, id_: str) -> Volume | None:
+    """What the BackupState of this id is about."""
+    if id_ != STATE:
+        return view.get(Volume, id_)
+    return as_volume(view, state) if (state := view.get(BackupState, STATE)) is not None else None
+
+
+def find_subject(view: Reader, name: str) -> Volume:
+    """Raises NotFound, Conflict."""
+    found = subject(view, STATE) if name == STATE else records.find_volume(view, name)
+    if found is None:
+        raise Conflict("the cluster has no state backups; turn them on with swarmctl state set")
+    return found

@@ -1,0 +1,38 @@
+"""Whether the services of a recovered volume can start. Pure."""
+
+from __future__ import annotations
+
+from swarm_agent.manager.images import holdings
+from swarm_agent.manager.predicates import is_live
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backup_api import Unstarted
+from swarm_agent.model.objects import Task
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.view import Reader
+
+
+def missing_images(view: Reader, volume: Volume) -> list[str]:
+    """What the cluster knows beforehand."""
+    return [
+        f"service {service.spec.name} cannot start, because no running host has its image {image.reference}; "
+        "build it again with swarm deploy"
+        for service in records.services_of(view, volume.name)
+        for image in holdings.missing_images(view, service)
+    ]
+
+
+def unstarted(view: Reader, volume: Volume) -> Unstarted | None:
+    """What the tasks show afterwards. This covers a tag that a registry has dropped, and clusters below level 4."""
+    for service in records.services_of(view, volume.name):
+        tasks = [it for it in view.find(Task, volume=volume.name) if it.service_id == service.id]
+        tasks.sort(key=lambda it: it.created_at)
+        here = [it for it in tasks[-2:] if it.node_id in ("", volume.node_id)]  # a rejected one, and its successor
+        if any(TaskState.READY.rank <= it.status.state.rank <= TaskState.COMPLETE.rank for it in here):
+            continue
+        for task in here:
+            rejected = task.status.state is TaskState.REJECTED
+            if rejected or (is_live(task) and not task.status.state.is_terminal):
+                reason = task.status.err or f"its task is {task.status.state.value}"
+                return Unstarted(reason=f"service {service.spec.name} has not started: {reason}", rejected=rejected)
+    return None

@@ -1,0 +1,148 @@
+"""Which hosts keep a repository in the cluster. It belongs on two, so one of them is never the volume's owner. Pure."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.predicates import is_drained, node_is_lost
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backup_messages import BackupReport
+from swarm_agent.model.backups import CLUSTER, STATE, BackupState, Job, JobAction, RepositoryCopy, Snapshot
+from swarm_agent.model.disks import disk_is_short
+from swarm_agent.model.objects import Node
+from swarm_agent.model.times import seconds_between
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.view import Reader
+
+from .cluster_state import subject
+
+COPIES = 2
+CANDIDATES = 4  # hosts that one job asks to take the second copy
+
+REBOOT = 300.0
+"""Seconds for which a host may be down before its copy is replaced. A new backup does not wait for that."""
+
+MAX_PATH = 500  # characters
+
+
+def observed(view: Reader, state: BackupState, volume: Volume, reports: Mapping[str, BackupReport]) -> BackupState:
+    """The state with the copies that the nodes report. A node that is silent has what it had."""
+    if state.plan.repository != CLUSTER:
+        return state
+    found: dict[str, RepositoryCopy | None] = {it.node_id: it for it in state.copies}
+    found |= {id_: it.repositories.get(volume.name) for id_, it in reports.items() if it.repositories is not None}
+    copies = [
+        replace(_bounded(it), node_id=id_, hostname=records.hostname(view, id_))
+        for id_, it in sorted(found.items())
+        if it is not None and view.get(Node, id_) is not None and state.identity in ("", it.identity)
+    ]
+    state = replace(state, copies=copies)
+    is_mended = state.copy_error and len(_up(view, state)) == min(COPIES, len(view.all(Node)))
+    return replace(state, copy_error="") if is_mended and _is_settled(view, state, volume) else state
+
+
+def _bounded(copy: RepositoryCopy) -> RepositoryCopy:
+    return RepositoryCopy(
+        identity=copy.identity[:64],
+        digest=copy.digest[:64],
+        size=min(max(copy.size, 0), 2**62),
+        path="".join(filter(str.isprintable, copy.path[:MAX_PATH])),
+        snapshots=[it[: copy.SHORT] for it in copy.snapshots[: copy.MAX_SNAPSHOTS]],
+    )
+
+
+def _up(view: Reader, state: BackupState) -> dict[str, RepositoryCopy]:
+    return {it.node_id: it for it in state.copies if not node_is_lost(view.get(Node, it.node_id))}
+
+
+def holders_of(view: Reader, state: BackupState, snapshot: Snapshot) -> set[str]:
+    """The nodes that are up and have this backup."""
+    return {id_ for id_, copy in _up(view, state).items() if copy.has(snapshot)}
+
+
+def _ranked(view: Reader, state: BackupState, volume: Volume) -> list[str]:
+    """The nodes that are up, the best place for a copy first."""
+    holders, current = _up(view, state), holders_of(view, state, state.last) if state.last else set()
+
+    def rank(node: Node) -> tuple[int, ...]:
+        return (
+            is_drained(node) and node.id != volume.node_id,
+            node.id not in current,
+            node.id not in holders,
+            disk_is_short(node),
+            node.id != volume.node_id,
+            state.id == STATE and node.manager_status is None,
+            zlib.crc32(f"{node.id}{volume.name}".encode()),  # spreads the volumes over the hosts
+        )
+
+    return [node.id for node in sorted(view.all(Node), key=rank) if not node_is_lost(node)]
+
+
+def _is_settled(view: Reader, state: BackupState, volume: Volume) -> bool:
+    copies = _up(view, state)
+    are_equal = len({it.digest for it in copies.values()}) == 1
+    return are_equal and copies.keys() == set(_ranked(view, state, volume)[:COPIES])
+
+
+def with_peers(view: Reader, state: BackupState, volume: Volume, job: Job) -> Job:
+    """The job with the hosts that it may read from and write to."""
+    if state.plan.repository != CLUSTER:
+        return job
+    others, holders = [id_ for id_ in _ranked(view, state, volume) if id_ != job.node_id], _up(view, state)
+    return replace(job, holders=[id_ for id_ in others if id_ in holders], keepers=others[:CANDIDATES])
+
+
+def best_holder(view: Reader, state: BackupState, volume: Volume) -> str:
+    """A node that is up and has a copy; "" if there is none."""
+    holders = _up(view, state)
+    return next((id_ for id_ in _ranked(view, state, volume) if id_ in holders), "")
+
+
+def needs_copy(view: Reader, state: BackupState, volume: Volume, now: str) -> bool:
+    """Whether a copy job should start now."""
+    if state.job is not None or not state.identity or now < state.copy_at or not _up(view, state):
+        return False
+    return not _is_settled(view, state, volume) and not _awaits_reboot(view, state, now)
+
+
+def _awaits_reboot(view: Reader, state: BackupState, now: str) -> bool:
+    if state.outcomes and state.outcomes[0].action is JobAction.RESTORE:  # after a recovery, nobody expects the host
+        return False
+    nodes = [node for it in state.copies if (node := view.get(Node, it.node_id)) is not None]
+    if len(_up(view, state)) >= COPIES or any(map(is_drained, nodes)):
+        return False
+    return any(node_is_lost(node) and seconds_between(node.updated_at, now) < REBOOT for node in nodes)
+
+
+def not_handed_over(view: Reader, node_id: str) -> list[str]:
+    """The repositories that a drained node must still pass on before it is removed, each with its obstacle."""
+    others = [it.id for it in view.all(Node) if it.id != node_id and not node_is_lost(it)]
+    wanted = min(COPIES, sum(not is_drained(view.get(Node, id_)) for id_ in others)) or min(1, len(others))
+    found = []
+    for state in view.all(BackupState):
+        holders = holders_of(view, state, state.last) if state.last else set()
+        if node_id not in holders or (volume := subject(view, state.id)) is None:
+            continue
+        if len(holders) - 1 < (min(wanted, 1) if volume.node_id == node_id else wanted):  # an owner keeps its copy
+            found.append(f"the backups of {volume.name}" + (f" ({state.copy_error})" if state.copy_error else ""))
+    return sorted(found)
+
+
+def problem(state: BackupState) -> str:
+    """What a user must put right; "" if nothing."""
+    if state.plan.repository != CLUSTER or state.last is None:
+        return ""
+    if state.job is None and not any(it.has(state.last) for it in state.copies):
+        return "no host has the last backup any more; make a new one"
+    return f"the backups cannot be copied to another host: {state.copy_error}" if state.copy_error else ""
+
+
+def warning(view: Reader, state: BackupState, volume: Volume) -> str:
+    """Why the loss of the volume's owner would take the last backup too; "" if it would not."""
+    if state.plan.repository != CLUSTER or state.last is None or holders_of(view, state, state.last) - {volume.node_id}:
+        return ""
+    advice = "; add a host, or use a repository off the site" if len(view.all(Node)) == 1 else ""
+    return f"no running host besides {volume.hostname} has the last backup{advice}"

@@ -1,0 +1,284 @@
+"""The repository `cluster`, with the oldest restic: the loss of any one host leaves the data or its backups."""
+
+import asyncio
+import base64
+import os
+import subprocess
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.backups import shelves, state_files
+from swarm_agent.backups.errors import BackupError
+from swarm_agent.backups.shelf_protocol import ShelfOpen
+from swarm_agent.manager.backups import keepers, survivors
+from swarm_agent.manager.control import levels
+from swarm_agent.model.backup_messages import RepositoryGrant
+from swarm_agent.model.backups import STATE, BackupState
+from swarm_agent.model.objects import ManagerStatus, Node
+from swarm_agent.model.specs import NodeSpec
+from swarm_agent.model.transfers import Source
+from swarm_agent.model.volumes import DataOrigin, Volume, VolumeState
+from swarm_agent.volumes.programs import started, succeed
+from tests.support import programs
+from tests.support.backup_hosts import BackupCluster
+from tests.support.volume_hosts import path_with_oldest_rsync
+
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.timeout(600)]
+
+
+@pytest.fixture
+async def cluster(bench, engine, tmp_path, monkeypatch, request):
+    restic = programs.from_debian("restic", "usr/bin/restic", getattr(request, "param", "bookworm"))
+    (tmp_path / "restic").write_text(f'#!/bin/sh\nexec {restic} "$@"\n')
+    (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
+    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
+    await bench.service("db", repository="cluster", keep="2")
+    cluster = BackupCluster(bench, engine.client, tmp_path)
+    for name in ("host1", "host2", "host3"):
+        await cluster.add(name)
+    yield cluster
+    for host in cluster.hosts.values():
+        await host.stop()
+
+
+def plain_restic(host, *arguments):
+    command, env = ["restic", "--no-cache", "-r", host.repository, *arguments], {"RESTIC_PASSWORD": "hunter2"}
+    return subprocess.run(command, env=os.environ | env, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def files(host):
+    return {it.relative_to(host.repository): it.read_bytes() for it in host.repository.rglob("*") if it.is_file()}
+
+
+def assert_safe(cluster, snapshot):
+    one, other = cluster.holders()
+    assert files(one) == files(other)
+    assert (one.repository / "snapshots" / snapshot.id).exists()
+    assert {cluster.survivor(host).id for host in cluster.hosts.values()} == {snapshot.id}
+    assert (cluster.bench.health().problem, cluster.bench.health().warning) == ("", "")
+
+
+@pytest.mark.parametrize("cluster", ["bookworm", "trixie"], indirect=True)
+async def test_backups_follow_moves_and_expire_on_both_hosts(cluster):
+    assert_safe(cluster, await cluster.back_up("one"))
+    _, keeper, third = cluster.roles()
+    await cluster.move(keeper)
+    assert_safe(cluster, second := await cluster.back_up("two"))
+    await cluster.move(third)
+    assert_safe(cluster, second)
+    assert_safe(cluster, last := await cluster.back_up("three"))
+    _, keeper, former = cluster.roles()
+    assert not former.repository.exists()
+    assert {it.name for it in (keeper.repository / "snapshots").iterdir()} == {second.id, last.id}
+    assert plain_restic(keeper, "dump", "latest", "/data/file") == "three"
+    plain_restic(keeper, "check", "--read-data")
+
+
+@pytest.mark.parametrize("onto", [1, 2], ids=["the keeper", "the third host"])
+async def test_a_recovery_leaves_two_copies(cluster, bench, onto):
+    snapshot = await cluster.back_up()
+    owner, target = cluster.roles()[0], cluster.roles()[onto]
+    await owner.lose()
+    job = (await bench.restore(Node=target.name, ReplaceGeneration=1))["Job"]
+    await cluster.until(lambda: bench.volume().node_id == target.name)
+    assert (target.home / "backups" / job / "data/file").read_text() == "rows"
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)
+    await cluster.settle()
+    assert_safe(cluster, snapshot)
+
+
+async def test_a_keeper_may_reboot_and_is_replaced_if_it_stays_away(cluster, bench):
+    first = await cluster.back_up("one")
+    owner, keeper, third = cluster.roles()
+    await keeper.lose()
+    await cluster.settle()
+    assert (cluster.holders(), cluster.survivor(owner)) == ({owner}, None)
+    assert "no running host besides host1" in bench.health().warning
+    await cluster.settle(300)
+    assert_safe(cluster, first)
+
+    await cluster.back_up("two")
+    last = await cluster.back_up("three")
+    await keeper.start()  # with a backup that has expired since
+    await cluster.settle()
+    assert cluster.holders() == {owner, third}
+    assert_safe(cluster, last)
+    assert_safe(cluster, await cluster.back_up("one"))
+    assert len(bench.state().snapshots) == 2
+    plain_restic(third, "check", "--read-data")
+
+
+async def test_a_backup_goes_past_a_silent_keeper_and_fails_without_any(cluster, bench):
+    await cluster.back_up()
+    owner, keeper, third = cluster.roles()
+    await keeper.stop()
+    second = await cluster.back_up()
+    assert files(third) == files(owner)
+    await third.stop()
+    outcome = await cluster.job("backups")
+    assert "the backup is only on host1" in outcome.error
+    assert bench.health().failed and cluster.survivor(owner) == second
+    await keeper.start()
+    await third.start()
+    await cluster.settle(130)
+    await cluster.settle(130)
+    assert_safe(cluster, outcome.snapshot)
+
+
+async def test_a_full_host_takes_no_copy(cluster, bench):
+    await cluster.remove("host3")
+    full = cluster.hosts["host2"].home
+    await succeed("mount", "-t", "tmpfs", "-o", "size=1m", "full", full)
+    try:
+        outcome = await cluster.job("backups")
+        assert "only on host1: host2: the host needs" in outcome.error
+        assert "host2: the host needs" in bench.health().problem
+        await cluster.settle()
+        await cluster.add("host4")
+        await cluster.settle(130)
+        assert_safe(cluster, outcome.snapshot)
+    finally:
+        await succeed("umount", "--lazy", full)
+
+
+async def test_a_loss_in_one_copy_is_mended_even_after_service_and_password_are_gone(cluster, bench):
+    snapshot = await cluster.back_up()
+    whole = files(cluster.roles()[0])
+    await bench.call("DELETE", "/services/app")
+    await bench.call("DELETE", "/secrets/password")
+    for role in (0, 1):
+        for part in ("", "data", "snapshots", "keys"):
+            await cluster.roles()[role].wipe(part)
+            await cluster.settle()
+            assert [files(host) for host in cluster.holders()] == [whole, whole]
+        for pattern in ("data/*/*", "config"):
+            host = cluster.roles()[role]
+            os.truncate(next(host.repository.glob(pattern)), 10)
+            await host.backups.shelves.look()
+            await cluster.settle()
+            assert [files(host) for host in cluster.holders()] == [whole, whole]
+    assert_safe(cluster, snapshot)
+
+
+async def test_a_damaged_file_is_not_taken_for_a_copy(cluster, bench):
+    await cluster.back_up()
+    owner, keeper, _ = cluster.roles()
+    pack = next(owner.repository.glob("data/*/*"))
+    pack.write_bytes(bytes(pack.stat().st_size))
+    await keeper.wipe()
+    await cluster.settle()
+    assert f"{pack.name} is damaged" in bench.health().problem
+    assert cluster.survivor(owner) is None
+
+
+async def test_a_repository_is_only_begun_again_on_request_and_the_old_one_stays(cluster, bench):
+    first = await cluster.back_up()
+    owner, keeper, third = cluster.roles()
+    await keeper.stop()
+    await owner.wipe()
+    assert f"cannot fetch the backups of db from {keeper.name}" in (await cluster.job("backups", Init=True)).error
+    await keeper.lose()
+    assert "although it held backups" in (await cluster.job("backups")).error
+    outcome = await cluster.job("backups", Init=True)
+    await cluster.remove(third.name)
+    await keeper.start()
+    await cluster.settle()
+    assert_safe(cluster, outcome.snapshot)
+    assert list(keeper.home.glob(f"repositories/db@*/snapshots/{first.id}"))
+
+
+async def test_one_host_warns_and_the_copy_goes_to_hosts_that_come_and_leaves_those_that_go(cluster, bench):
+    await cluster.remove("host2")
+    await cluster.remove("host3")
+    snapshot = await cluster.back_up()
+    assert "add a host" in bench.health().warning and not bench.health().failed
+    await cluster.add("host4")
+    await cluster.settle()
+    await bench.change(Node, "host4", spec=NodeSpec(availability="drain"))
+    await cluster.settle()
+    assert_safe(cluster, snapshot)  # a drained host is better than none
+    assert keepers.not_handed_over(bench.store.view(), "host4") == []
+    last = await cluster.add("host5")
+    assert keepers.not_handed_over(bench.store.view(), "host4") == ["the backups of db"]
+    await cluster.settle()
+    assert keepers.not_handed_over(bench.store.view(), "host4") == []
+    assert cluster.holders() == {cluster.hosts["host1"], last}
+    for host in cluster.holders():
+        await host.wipe()
+    await cluster.settle()
+    assert "no host has the last backup" in bench.health().problem
+
+
+async def test_a_new_volume_of_the_same_name_finds_the_backups_and_keeps_them(cluster, bench):
+    earlier = await cluster.back_up()
+    third, volume = cluster.roles()[2], bench.volume()
+    await bench.store.update(lambda tx: tx.delete(Volume, "db"))
+    await cluster.until(lambda: bench.state() is None)
+    await bench.store.update(lambda tx: tx.create(replace(volume, node_id=third.name, hostname=third.name, emptied=1)))
+    bench.new_leader()  # it has no reports
+    await bench.wait(0)
+    last = await cluster.back_up()
+    assert bench.state().snapshots == [last, earlier]
+    assert_safe(cluster, last)
+
+
+async def test_the_lock_of_a_dead_owner_holds_up_nobody(cluster):
+    await cluster.back_up()
+    owner, keeper, _ = cluster.roles()
+    command = ["restic", "--no-cache", "-r", owner.repository, "backup", "--stdin"]
+    async with started(*command, stdin=subprocess.PIPE, env={"RESTIC_PASSWORD": "hunter2"}):  # killed afterwards
+        await cluster.until(lambda: list(owner.repository.glob("locks/" + "?" * 64)))
+    await keeper.wipe()
+    await cluster.settle()
+    assert not list(keeper.repository.glob("locks/*"))
+    assert_safe(cluster, await cluster.back_up())
+
+
+async def test_a_node_gets_only_the_repository_of_its_running_job(cluster, monkeypatch):
+    monkeypatch.setattr(shelves, "GRANT_LAG", 0.1)
+    one, keeper, other = cluster.hosts.values()
+    there = Source(keeper.name, keeper.name, keeper.address)
+    keeper.backups.shelves.admit([RepositoryGrant("db", "job", one.name)])
+    for host, name, job in ((other, "db", "job"), (one, "wal", "job"), (one, "db", "earlier"), (one, "..", "job")):
+        with pytest.raises(BackupError, match="does not admit"):
+            async with host.backups.shelves.visit(there, ShelfOpen(name, job)):
+                pass
+    with pytest.raises(BackupError, match="another node answers"):
+        async with one.backups.shelves.visit(replace(there, node_id="host3"), ShelfOpen("db", "job")):
+            pass
+    with pytest.raises(BackupError, match="malformed"):
+        async with one.backups.shelves.visit(there, ShelfOpen("db", "job")) as remote:
+            await remote.delete(["keys/../../wal/config"])
+    with pytest.raises((BackupError, OSError)):
+        async with one.backups.shelves.visit(there, ShelfOpen("db", "job")):
+            keeper.backups.shelves.admit([])
+
+
+async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, bench, tmp_path):
+    await bench.change(Node, "host2", manager_status=ManagerStatus())
+    await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough\n").decode()})
+    await bench.plan_state(schedule="@hourly")
+    await cluster.settle(3600, STATE)
+    first = survivors.state_backup(bench.store.view(), "host2")
+    packs = [tmp_path / "old.zip", tmp_path / "new.zip"]
+    (worker,) = {it.node_id for it in bench.state(STATE).copies} - {"host2"}
+    assert state_files.pack(tmp_path / worker, packs[0])
+    await cluster.settle(3600, STATE)
+    assert state_files.pack(tmp_path / worker, packs[1])
+
+    def fetch(wanted="", password=b"long enough"):
+        return asyncio.to_thread(state_files.fetch, list(map(str, packs)), password, b"", wanted, tmp_path / "state")
+
+    assert await fetch() == (bench.state(STATE).last, [])
+    assert (tmp_path / "state").read_bytes().startswith(b"the state at")
+    with pytest.raises(BackupError, match="wrong password"):
+        await fetch(password=b"another one")
+    await bench.change(BackupState, STATE, series="another")
+    await cluster.settle(3600, STATE)
+    assert state_files.pack(tmp_path / worker, packs[1])
+    packs[0].write_text("cut short")
+    with pytest.raises(BackupError, match="several clusters"):
+        await fetch()
+    assert await fetch(first.id[:8]) == (first, [f"{packs[0]}: File is not a zip file"])

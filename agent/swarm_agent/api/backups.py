@@ -5,9 +5,11 @@ from __future__ import annotations
 import random
 import time
 
-from swarm_agent.manager.backups import cluster_state, comeback, jobs, restores, steps
+from swarm_agent.manager.backups import cluster_state, comeback, jobs, keepers, restores, steps
 from swarm_agent.manager.backups.cluster_state import find_subject
 from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.predicates import is_drained
+from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.manager.volumes.records import find_volume
 from swarm_agent.model.backup_api import (
     BackupRequest,
@@ -18,7 +20,7 @@ from swarm_agent.model.backup_api import (
     VolumeRestoreRequest,
 )
 from swarm_agent.model.backups import STATE, BackupState
-from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.errors import BadRequest, Conflict
 from swarm_agent.store.tx import Tx
 
 from .context import Context
@@ -92,3 +94,11 @@ async def plan_state(context: Context) -> Response:
     labels = context.request.json(StatePlanRequest).labels
     await context.store.update(lambda tx: steps.declare_state(tx, cluster_state.plan_in(tx, labels)))
     return json_response({})
+
+
+async def handover(context: Context) -> Response:
+    view = await context.store.read()
+    node = find_node(view, context.term)
+    if (left := keepers.not_handed_over(view, node.id)) and not is_drained(node):
+        raise Conflict(f"node {context.term} keeps {', '.join(left)} until it is drained")
+    return json_response(left)

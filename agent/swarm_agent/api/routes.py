@@ -137,6 +137,7 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/page-tokens"): Route(on_manager="operations.create_token"),
     ("DELETE", "/swarm-agent/v1/page-tokens/{id}"): Route(on_manager="operations.remove_token"),
     ("POST", "/swarm-agent/v1/rebalance"): Route(on_manager="operations.rebalance"),
+    ("GET", "/swarm-agent/v1/handover/{id}"): Route(on_manager="backups.handover"),
     ("GET", "/swarm-agent/v1/recovery/{id}"): Route(on_manager="backups.recovery"),
     ("POST", "/swarm-agent/v1/restore"): Route(this_node.restore),
     ("POST", "/swarm-agent/v1/retired/{id}/revive"): Route(on_manager="deployments.revive"),

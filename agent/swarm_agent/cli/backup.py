@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+from urllib.parse import quote
+
 from rich.console import Console
 from rich.table import Table
 
@@ -29,6 +32,9 @@ def add_commands(actions: Commands) -> None:
     parser.add_argument("--node", default="", help="the host that gets the data (default: the owner)")
     parser.add_argument("--yes", action="store_true", help="replace the volume's data without asking")
     recover.add_commands(actions)
+    parser = add_command(actions, "handover", handover, "wait until other hosts keep a drained host's backups")
+    parser.add_argument("node", metavar="NODE")
+    parser.add_argument("--wait", type=int, default=300, metavar="SECONDS", help="the limit (default: %(default)s)")
 
 
 def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) -> None:
@@ -106,3 +112,13 @@ def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, n
     host = jobs.run(agent, console, name, "restore", request)["Hostname"]
     inside = ", as the file `dump`" if plan["Snapshot"]["Dump"] else ""
     console.print(f"{to or name} on {host} holds {what}{inside}", soft_wrap=True)
+
+
+def handover(agent: Agent, console: Console, node: str, wait: int) -> None:
+    """Wait until a drained host has passed on its copies of the repository `cluster`. remove_node.yml runs this."""
+    deadline = time.monotonic() + wait
+    while left := agent.json(f"/swarm-agent/v1/handover/{quote(node, safe='')}"):
+        if time.monotonic() > deadline:
+            raise CommandError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
+        time.sleep(1)
+    console.print(f"no backup depends on {node}")

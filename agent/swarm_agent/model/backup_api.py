@@ -6,6 +6,7 @@
     POST   volumes/NAME/backups/refresh   RefreshRequest → Started        swarmctl volume backups
     POST   volumes/NAME/restore           VolumeRestoreRequest → Started  swarmctl volume restore
     GET    recovery/NODE?node=TARGET      list[Recovery]                  swarmctl volume recover
+    GET    handover/NODE                  list[str]                       swarmctl volume handover
     POST   state-backups                  StatePlanRequest                swarmctl state set, off
 
 A client polls the first path until `Outcomes` has its job. In the first four, NAME may be `_state`.

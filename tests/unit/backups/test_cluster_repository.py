@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.backups import shelves, state_files
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.shelf_protocol import ShelfOpen
-from swarm_agent.manager.backups import keepers, survivors
+from swarm_agent.manager.backups import survivors
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup_messages import RepositoryGrant
 from swarm_agent.model.backups import STATE, BackupState
@@ -23,6 +23,7 @@ from swarm_agent.volumes.programs import started, succeed
 from tests.support import programs
 from tests.support.backup_hosts import BackupCluster
 from tests.support.volume_hosts import path_with_oldest_rsync
+from tests.unit.backups.bench import V1
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.timeout(600)]
 
@@ -199,11 +200,11 @@ async def test_one_host_warns_and_the_copy_goes_to_hosts_that_come_and_leaves_th
     await bench.change(Node, "host4", spec=NodeSpec(availability="drain"))
     await cluster.settle()
     assert_safe(cluster, snapshot)  # a drained host is better than none
-    assert keepers.not_handed_over(bench.store.view(), "host4") == []
+    assert await bench.call("GET", f"{V1}/handover/host4") == []
     last = await cluster.add("host5")
-    assert keepers.not_handed_over(bench.store.view(), "host4") == ["the backups of db"]
+    assert await bench.call("GET", f"{V1}/handover/host4") == ["the backups of db"]
     await cluster.settle()
-    assert keepers.not_handed_over(bench.store.view(), "host4") == []
+    assert await bench.call("GET", f"{V1}/handover/host4") == []
     assert cluster.holders() == {cluster.hosts["host1"], last}
     for host in cluster.holders():
         await host.wipe()

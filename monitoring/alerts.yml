@@ -164,3 +164,21 @@ groups:
         annotations:
           summary: 5 % of the requests to {{ $labels.service }} wait longer than {{ $value | humanizeDuration }}
           description: Its tasks may be overloaded. The web page shows their CPU and memory on the pages of their hosts.
+
+  - name: swarm-disks-and-images
+    rules:
+      - alert: SwarmDiskShort
+        expr: max by (host) (swarm_node_disk_short) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A disk of {{ $labels.host }} is short of space or inodes
+          description: "`swarmctl top` names the folder. Delete files, move a volume away, or enlarge the disk."
+
+      - alert: SwarmImageMissing
+        expr: max by (service) (swarm_service_images_missing) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: An image of {{ $labels.service }} is on no running host and in no registry
+          description: "`swarmctl image copies` names the hosts that had it."

@@ -1,6 +1,7 @@
 ---
 # Removes a running or lost host from the cluster. It first moves the host's tasks, and demotes it if it is a manager.
-# The playbook fails if the remaining managers would have no quorum, or if the node still owns managed volumes.
+# The playbook fails if the remaining managers would have no quorum, or if the node still owns managed volumes
+# or the only copy of an image.
 #   ansible-playbook playbooks/remove_node.yml -e swarm_node=host3
 - name: Find the node
   ansible.builtin.import_playbook: find_node.yml
@@ -59,6 +60,15 @@
         remove_owned: >-
           {{ (remove_left_here | rejectattr('services') if ansible_check_mode and remove_drained is not skipped
               else remove_left_here) | map(attribute='name') | list }}
+
+    - name: Wait until other hosts keep the node's images
+      ansible.builtin.command:
+        argv: ["{{ swarm_agent_home }}/current/bin/swarmctl", image, copies, --without, "{{ remove_name }}",
+               --wait, "{{ swarm_drain_timeout | int }}"]
+      register: remove_images
+      changed_when: false
+      failed_when: remove_images.rc not in (0, 2)  # agents before 0.6 lack the command
+      when: remove_drained is not skipped
 
     - name: Demote a manager
       swarm.cluster.swarm_node:

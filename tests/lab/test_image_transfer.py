@@ -24,8 +24,10 @@ from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.images.archive import EngineArchive
 from swarm_agent.images.cache import LayerCache
+from swarm_agent.images.cleanup import ImageCleaner, Retention
 from swarm_agent.images.contents import digest_of
 from swarm_agent.images.exchange import GREETING, LayerRequest
+from swarm_agent.images.inventory import list_images
 from swarm_agent.images.layers import find_layers
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer, ImageRequest
@@ -63,9 +65,7 @@ class Cluster:
         cert = self.root.issue(authority.new_signing_request(key), identity, NOW, datetime.timedelta(days=1))
         certificate = NodeCertificate(self.root.cert, cert, key)
         place = folder or self.folder / name
-        return ImageSharing(
-            place, self.engine, self.post, lambda: certificate, lambda: public_key(self.key), self.port, keep=0
-        )
+        return ImageSharing(place, self.engine, self.post, lambda: certificate, lambda: public_key(self.key), self.port)
 
     async def post(self, path: str, body: bytes, patience: float = 0) -> bytes:
         self.told.append(msgspec.json.decode(body, type=ImageRequest))
@@ -350,15 +350,21 @@ async def test_unused_images_from_other_hosts_are_removed_and_own_ones_stay(
 ) -> None:
     async with cluster.source("host1", "127.0.0.1"):
         await fetched(cluster, engine)
-    arrivals = cluster.member("target")._arrivals  # as after a restart of the agent
     engine.docker("run", "-d", "--name", "user", "--network", "none", "app:1")
-    await arrivals.remove_unused(time.time() + 100, keep=10)
+    await sweep(cluster, 100)
     assert "app:1" in engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}")
     engine.docker("rm", "-f", "user")
-    await arrivals.remove_unused(time.time() + 105, keep=10)
+    await sweep(cluster, 105)
     assert "app:1" in engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}")
-    await arrivals.remove_unused(time.time() + 111, keep=10)
+    await sweep(cluster, 111)
     assert engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}") == IMAGE
+
+
+async def sweep(cluster: Cluster, seconds: float) -> None:
+    """Clean up as a restarted agent would, at this second of the next day. It has no orders and keeps images 10 s."""
+    cleaner = ImageCleaner(cluster.engine, cluster.member("target").arrivals)
+    now = NOW.timestamp() + 86400 + seconds
+    await cleaner.sweep(await list_images(cluster.engine), Retention(None, 10), now, at_once=True)
 
 
 async def test_an_image_that_arrived_under_two_names_is_removed(cluster: Cluster, engine: PrivateEngine) -> None:
@@ -366,5 +372,5 @@ async def test_an_image_that_arrived_under_two_names_is_removed(cluster: Cluster
         await fetched(cluster, engine)
         await cluster.member("target").get("job:1", cluster.offer(), lambda text: None)
     assert {"app:1", "job:1"} < set(engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}").split())
-    await cluster.member("target")._arrivals.remove_unused(time.time() + 100, keep=10)
+    await sweep(cluster, 100)
     assert engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}") == IMAGE

@@ -3,6 +3,8 @@
 GET  /distribution/NAME/json        resolve a name to a digest; the CLI pins services to it
 GET  /swarm-agent/v1/images?name=N  list the images of all hosts, or the hosts that have image N
 POST /swarm-agent/v1/images/push    distribute an image to hosts, or report the progress
+GET  /swarm-agent/v1/images/copies  where the needed images are that no registry has; ?stack=NAME, ?without=NODE
+POST /swarm-agent/v1/images/builds  a deployment says what it has built or pulled on this host
 """
 
 from __future__ import annotations
@@ -20,11 +22,15 @@ from swarm_agent.engine import EngineHttp
 from swarm_agent.images.origins import ImageOrigin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find as find_object
+from swarm_agent.manager.images import holdings, safety
 from swarm_agent.model.base import Object, always
-from swarm_agent.model.errors import BadRequest, NotFound, message_of
-from swarm_agent.model.images import SHARING
-from swarm_agent.model.objects import Cluster, Node, Service
+from swarm_agent.model.errors import NO_SWARM, BadRequest, NotFound, Unavailable, message_of
+from swarm_agent.model.image_copies import ImageRecord
+from swarm_agent.model.images import BuildNote
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.specs import Platform, ServiceSpec
 
 from .context import Context, LocalContext
@@ -37,6 +43,8 @@ T = TypeVar("T")
 PUSH = "/swarm-agent/v1/images/push"
 REGISTRY_TIMEOUT = 40.0  # seconds; the engine itself gives up after 15 s for HTTPS and 15 s for HTTP
 LOCAL_TIMEOUT = 2.0  # seconds to wait for Docker Hub if an image with a name like "app" was built on this host
+HAND_OVER = 30.0  # seconds that the removal of a node waits for copies; a hostile node must not delay it for longer
+LONGEST_BUILD = 24 * 3600.0  # seconds
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
 
@@ -51,6 +59,7 @@ class HostImage(Object, frozen=True):
     size: int = always(int)
     error: str = ""
     volumes: list[str] | None = None  # the folders that it declares with VOLUME; only in an answer about one image
+    spare: bool = False  # the host is up and keeps a spare of it; likewise
 
 
 class PushRequest(Object, frozen=True):
@@ -66,7 +75,7 @@ class PushRequest(Object, frozen=True):
 async def distribution(context: LocalContext) -> Response:
     """Return the registry's response. If it fails, an image of that name on this host or another manager may stand in
     (images/origins.py)."""
-    if digest_in(context.term) or _sharing_is_off(context):
+    if digest_in(context.term) or not holdings.is_sharing(context.node.manager().store.view()):
         return await context.forward()
     reference = image_reference(context.term)
     own = await find(context.engine, reference)
@@ -144,12 +153,6 @@ async def declare(ask_cluster: Callable[[LocalContext], Awaitable[Response]], co
     return json_response({**body, "Warnings": [*(body.get("Warnings") or ()), warning]}, response.status)
 
 
-def _sharing_is_off(context: LocalContext) -> bool:
-    return all(
-        cluster.spec.labels.get(SHARING) == "off" for cluster in context.node.manager().store.view().all(Cluster)
-    )
-
-
 async def _on_managers(context: LocalContext, reference: str) -> ImageInfo | None:
     managers = [node for node in _nodes(context) if node.spec.role == "manager" and node.id != context.node.node_id]
     answers = await _query(context, managers, lambda engine: find(engine, reference))
@@ -166,12 +169,13 @@ async def list_images(context: LocalContext) -> Response:
     nodes, name = _nodes(context), context.request.query.get("name", "")
     ask = partial(_one, image_reference(name)) if name else _all
     answers = await _query(context, nodes, ask)
+    record = holdings.record_of(context.node.manager().store.view(), name) or ImageRecord()
     found = []
     for node, answer in zip(nodes, answers, strict=True):
         ready = node.status.state == "ready"
         host = {"node_id": node.id, "hostname": node.description.hostname, "ready": ready}
         images = [HostImage(error=answer)] if isinstance(answer, str) else answer
-        found += [replace(image, **host) for image in images]
+        found += [replace(image, **host, spare=ready and node.id in record.spares) for image in images]
     return json_response(found)
 
 
@@ -224,3 +228,31 @@ async def push_image(context: Context) -> Response:
     names = {node.id: node.description.hostname or node.id for node in nodes}
     # By host name: "done", an error, or "" while in progress.
     return json_response({"Outcome": {names[id_]: end for id_, end in outcome.items() if id_ in names}})
+
+
+async def list_copies(context: Context) -> Response:
+    """Raises FailedPrecondition below feature level 4."""
+    view, query = await context.store.read(), context.request.query
+    levels.require(view, V0_6, "the list of image copies")
+    without = find_object(view, Node, query["without"]).id if query.get("without") else ""
+    return json_response(safety.survey(view, query.get("stack", ""), without))
+
+
+async def hand_over(context: Context) -> None:
+    """Before a running node is removed, wait a while for the copies of images that only it has."""
+    for _ in range(int(HAND_OVER / 0.5)):
+        view = await context.store.read()
+        found = safety.survey(view, without=find_object(view, Node, context.term).id)
+        if not any(it.state is safety.CopyState.COPYING and not it.hosts for it in found):
+            return
+        await asyncio.sleep(0.5)
+
+
+async def note_builds(context: LocalContext) -> Response:
+    note = context.request.json(BuildNote)
+    if not note.stack or not 0 <= note.seconds <= LONGEST_BUILD:
+        raise BadRequest(f"a note of builds needs a Stack, and Seconds from 0 to {LONGEST_BUILD:g}")
+    if context.node.image_upkeep is None:
+        raise Unavailable(NO_SWARM)
+    await context.node.image_upkeep.note(note)
+    return json_response({})

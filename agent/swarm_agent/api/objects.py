@@ -36,6 +36,7 @@ from swarm_agent.store.view import View
 
 from .context import Context, Handler
 from .filters import PRUNE_FILTERS, Filters, check_words, has_labels, has_prefix, is_in, parse_filters
+from .images import hand_over
 from .message import EMPTY, NO_CONTENT, Response, json_list, json_response
 from .system import shown
 from .versions import show
@@ -151,6 +152,8 @@ async def remove_node(context: Context) -> Response:
     def remove(tx: Tx, *, with_tasks: bool = True) -> None:
         nodes.remove_node(tx, context.term, force=force, is_member=manager.is_raft_member, with_tasks=with_tasks)
 
+    if force:
+        await hand_over(context)
     try:
         await context.store.update(remove)
     except TooLarge:

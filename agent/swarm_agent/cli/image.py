@@ -2,6 +2,7 @@
 
     swarmctl image ls                     all images of all hosts
     swarmctl image ls app:1               this image on each host, or why it is missing
+    swarmctl image copies                 the needed images that no registry has, and the hosts that keep them
     swarmctl image push app:1             send it to all hosts now, before a service needs it
     swarmctl image push app:1 host2       only to this host
     swarmctl image push app:1 --from host3    use a worker's image; hosts trust a worker's image only with --from
@@ -18,8 +19,10 @@ from urllib.parse import quote
 
 from rich.console import Console
 from rich.table import Table
+from rich.text import Text
 
 from swarm_agent.model.images import SHARING
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.words import counted, size_text
 
 from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
@@ -32,6 +35,10 @@ def add_commands(commands: Commands) -> None:
     parser = add_command(actions, "ls", ls, "list the images of all hosts")
     add_json(parser)
     parser.add_argument("image", metavar="IMAGE", nargs="?", default="", help="show only this image, for each host")
+    parser = add_command(actions, "copies", copies, "show which hosts keep the images that no registry has")
+    add_json(parser)
+    parser.add_argument("--without", metavar="NODE", default="", help="fail if only this host has a service's image")
+    parser.add_argument("--wait", metavar="SECONDS", type=int, default=0, help="wait this long for copies under way")
     parser = add_command(actions, "push", push, "send an image to hosts")
     parser.add_argument("image", metavar="IMAGE", help="an image on a manager, or on the --from node")
     parser.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
@@ -53,11 +60,49 @@ def ls(agent: Agent, console: Console, image: str, as_json: bool) -> None:
         console.print(hosts(found) if image else images(found))
 
 
+def copies(agent: Agent, console: Console, as_json: bool, without: str, wait: int) -> None:
+    """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare of
+    each, outside their engines."""
+    if (agent.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
+        console.print("[]" if as_json else "The cluster keeps no spares until all its hosts are upgraded.")
+        return
+    deadline = time.monotonic() + wait
+    while True:
+        found = agent.json(f"/swarm-agent/v1/images/copies?without={quote(without, safe='')}")
+        if time.monotonic() >= deadline or all(one["State"] not in ("checking", "copying") for one in found):
+            break
+        time.sleep(0.5)
+    if as_json:
+        console.print_json(data=found)
+    else:
+        console.print(spares(found))
+    for one in found if without else ():
+        if one["Services"] and not one["Hosts"] and one["State"] != "checking":
+            raise CommandError(
+                f"only this host has {one['Reference']}, which {', '.join(one['Services'])} needs: {one['Reason']}"
+            )
+
+
+def spares(found: list[dict[str, Any]]) -> Table:
+    table = plain_table("IMAGE", "IMAGE ID", "NEEDED BY", "SPARES", "STATE")
+    for one in found:
+        name, _, digest = one["Reference"].partition("@")
+        users, state = (
+            ", ".join(one["Services"]) or "a rollback",
+            ": ".join(filter(None, (one["State"], one["Reason"]))),
+        )
+        table.add_row(*map(Text, (name, short(digest), users, ", ".join(one["Spares"]), state)))
+    return table
+
+
 def hosts(found: list[dict[str, Any]]) -> Table:
     """A table of one image's state on each host."""
     table = plain_table("HOST", "IMAGE ID", "SIZE", "STATE")
     for one in found:
-        table.add_row(one["Hostname"], short(one.get("ID", "")), size(one["Size"]), one.get("Error") or "present")
+        state = one.get("Error") or "present"
+        if one.get("Spare"):
+            state = "present, with a spare" if one.get("ID") else "a spare"
+        table.add_row(one["Hostname"], short(one.get("ID", "")), size(one["Size"]), state)
     return table
 
 

@@ -39,7 +39,7 @@ class Settings:
     dns_port: int = 7953  # udp and tcp on 127.0.0.1: names for the host itself; 0: off
     metrics_addr: str = ""  # HOST:PORT for GET /metrics, e.g. 127.0.0.1:9323; empty: only on the API socket
     balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)
-    unused_image_days: int = 7  # days until unused images from other hosts are removed
+    unused_image_days: int = 7  # days until unused images that the cluster brought are removed
     log_level: str = "info"  # the least important kind of line that the agent logs
 
 

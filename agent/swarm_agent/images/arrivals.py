@@ -1,89 +1,85 @@
-"""Tracks the images that this host got from other hosts, and removes those that stay unused for a while.
+"""The images that the cluster has brought to this host: received, pulled, or built by a deployment.
 
-Images that users built or pulled are not in this list, and an image leaves the list when a user gives it another tag.
-Such images are never removed. The list is a file in the state folder, because the engine records no image origin.
+Only these are ever removed (cleanup.py). The list is a file in the state folder, because the engine records no origin.
 """
 
 from __future__ import annotations
 
-import json
 import logging
+from collections.abc import Collection
 from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineHttp, EngineRefusal
+from swarm_agent.engine import EngineHttp
 from swarm_agent.pki.files import write_private
 
 from .references import ImageInfo, find
 
 log = logging.getLogger(__name__)
 
+RECEIVED, PULLED, BUILT = "received", "pulled", "built"
+STAGE = "stage"  # an unnamed image that the classic builder has left: of an earlier stage, or of a failed build
+
 
 class Arrival(msgspec.Struct):
-    """A received image. `tag`: our tag. `reference`: as requested. `used`: last use, seconds since the epoch.
-    `earlier_tags`: our tags from earlier downloads of the same image."""
+    """One image. Times are seconds since the epoch."""
 
-    tag: str
-    reference: str
-    used: float
-    earlier_tags: set[str] = set()
+    tag: str  # that the cluster gave it, if any
+    reference: str  # as requested; of a build, the repository of its stack
+    used: float  # when it last had a container or was needed
+    earlier_tags: set[str] = set()  # the cluster's other tags
+    way: str = RECEIVED
+    came: float = 0.0  # of a build: when a deployment last named it
+    served: bool = False  # it has been in use since it came
+    stage_of: str = ""  # the id of the last build that used this stage
 
 
 class Arrivals:
-    """The received images, by their id in this engine."""
+    """`known`: by their id in this engine. Older agents remove all that `arrived.json` lists after a week, so pulls
+    and builds have a file of their own."""
 
-    def __init__(self, path: Path, engine: EngineHttp) -> None:
-        self._path = path
+    def __init__(self, folder: Path, engine: EngineHttp) -> None:
         self._engine = engine
-        try:
-            self._known = msgspec.json.decode(path.read_bytes(), type=dict[str, Arrival])
-        except FileNotFoundError:
-            self._known = {}
-        except msgspec.MsgspecError as error:
-            log.warning("cannot read %s, so the agent will never remove the images that it lists: %s", path, error)
-            self._known = {}
+        self._files: dict[Path, Collection[str]] = {
+            folder / "arrived.json": (RECEIVED,),
+            folder / "brought.json": (PULLED, BUILT, STAGE),
+        }
+        self._saved: dict[Path, bytes] = {}
+        self.known: dict[str, Arrival] = {}
+        for path in self._files:
+            try:
+                self._saved[path] = path.read_bytes()
+                self.known |= msgspec.json.decode(self._saved[path], type=dict[str, Arrival])
+            except FileNotFoundError:
+                pass
+            except msgspec.MsgspecError as error:
+                log.warning("cannot read %s, so the agent will never remove the images that it lists: %s", path, error)
 
     def add(self, image: str, arrival: Arrival) -> None:
-        if earlier := self._known.get(image):
-            arrival.earlier_tags = {earlier.tag, *earlier.earlier_tags}
-        self._known[image] = arrival
-        self._save()
+        if earlier := self.known.get(image):
+            arrival.earlier_tags |= {earlier.tag, *earlier.earlier_tags}
+        self.known[image] = arrival
+        self.save()
 
     def __contains__(self, image: str) -> bool:
-        return image in self._known
+        """Whether the image came from another host."""
+        return image in self.known and self.known[image].way == RECEIVED
 
     async def find(self, reference: str) -> ImageInfo | None:
-        """The image that arrived for this reference, if it is still here. Raises EngineError."""
-        for image, arrival in list(self._known.items()):
-            if arrival.reference == reference and (info := await find(self._engine, image)) is not None:
+        """The image that was received for this reference, if it is still here. Raises EngineError."""
+        for image, arrival in list(self.known.items()):
+            if arrival.reference == reference and image in self and (info := await find(self._engine, image)):
                 return info
         return None
 
-    async def remove_unused(self, now: float, keep: float) -> None:
-        """Remove images that no container has used for `keep` seconds. Raises EngineError."""
-        before = msgspec.json.encode(self._known)
-        for image, arrival in list(self._known.items()):
-            info = await find(self._engine, image)
-            if info is None or set(info.repo_tags or ()) - {arrival.tag, *arrival.earlier_tags}:
-                del self._known[image]  # somebody removed it, or gave it another name
-            elif await self._is_used(image):
-                arrival.used = now
-            elif now - arrival.used >= keep:
-                log.info("removing image %s (%s): it came from another host and is unused", arrival.reference, image)
+    def save(self) -> None:
+        """Write what has changed. A full disk must stop neither a task nor the clean-up; the next call tries again."""
+        for path, ways in self._files.items():
+            data = msgspec.json.encode({image: it for image, it in self.known.items() if it.way in ways})
+            if data != self._saved.get(path, b"{}"):
                 try:
-                    # The engine removes an image by its id only if at most one tag is left.
-                    for name in (*(info.repo_tags or ())[1:], image):
-                        await self._engine.ask("DELETE", f"/images/{name}")
-                except EngineRefusal as error:
-                    log.info("the engine refused to remove image %s: %s", image, error)
-                del self._known[image]
-        if msgspec.json.encode(self._known) != before:
-            self._save()
-
-    async def _is_used(self, image: str) -> bool:
-        query = {"all": "1", "filters": json.dumps({"ancestor": [image]})}
-        return bool(await self._engine.get(list[msgspec.Raw], "/containers/json", query))
-
-    def _save(self) -> None:
-        write_private(self._path, msgspec.json.encode(self._known))
+                    write_private(path, data)
+                    self._saved[path] = data
+                except OSError as error:
+                    log.warning("cannot write %s: %s", path, error)

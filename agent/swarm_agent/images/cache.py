@@ -1,4 +1,4 @@
-"""The images that this host can serve to others: those in its engine, and those that it is downloading.
+"""The images that this host can serve to others: its spares, those in its engine, and those that it is downloading.
 
 Each image has a folder of layer files, which is removed a few minutes after the last request. Several threads use the
 cache.
@@ -23,6 +23,7 @@ from .archive import EngineArchive
 from .contents import Contents
 from .exchange import LayerRequest
 from .layers import LayerFile, StoredLayer
+from .spares import Spares
 
 TTL = 120.0
 """Seconds for which layers stay on the disk after their last use."""
@@ -66,7 +67,8 @@ class CachedImage:
 class LayerCache:
     """Layer files by image id, below `folder`."""
 
-    def __init__(self, folder: Path, engine: EngineArchive) -> None:
+    def __init__(self, folder: Path, engine: EngineArchive, spares: Spares) -> None:
+        self._spares = spares
         self._folder = folder
         self._engine = engine
         self._entries: dict[str, CachedImage] = {}  # by image
@@ -92,9 +94,9 @@ class LayerCache:
         if entry is not None:
             entry.close("it could not get the image itself")
 
-    def evict_expired(self) -> None:
-        """Remove the entries that have not been used for `TTL` seconds."""
-        oldest = time.monotonic() - TTL
+    def evict_expired(self, seconds: float = TTL) -> None:
+        """Remove the entries that have not been used for this long."""
+        oldest = time.monotonic() - seconds
         for image, entry in list(self._entries.items()):
             if entry.ready.is_set() and not entry.arriving and entry.used < oldest:
                 self.drop(image)
@@ -113,9 +115,11 @@ class LayerCache:
 
     def _save(self, image: str, entry: CachedImage) -> None:
         try:
-            with self._saving:
-                contents, files = self._engine.layers(image, entry.folder)
-            entry.fill(contents, files)
+            if spare := self._spares.layers(image):
+                entry.fill(*spare)
+            else:
+                with self._saving:
+                    entry.fill(*self._engine.layers(image, entry.folder))
         except (EngineRefusal, OSError) as error:
             entry.close(f"its engine cannot export the image: {error}")
             if self._entries.get(image) is entry:

@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterator
+from typing import Protocol
 
+import msgspec
+
+from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.transfers import Ticket
 from swarm_agent.transfers.connection import TransferClient, TransferKind, TransferRequest
+from swarm_agent.transfers.tickets import SourceError
+
+from .contents import Contents, check
 
 GREETING = b"swarm-images-tls1"
 MAX_CONTENTS = 16 * 1024 * 1024  # bytes; the contents of an image are sent as one answer
@@ -20,6 +27,33 @@ class LayerRequest(TransferRequest, frozen=True):
 
 
 IMAGES = TransferKind("image", GREETING, LayerRequest)
+
+
+class ImageUnavailable(EngineRefusal):
+    """This host cannot get the image. The message says why."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(404, reason)
+
+
+class LayerSource(Protocol):
+    """Another host (`LayerClient`), or files on this one."""
+
+    def contents(self) -> bytes: ...
+
+    def layer(self, digest: str, offset: int, size: int) -> Iterator[memoryview]: ...
+
+    def close(self) -> None: ...
+
+
+def contents_from(source: LayerSource, image: str) -> Contents:
+    """The verified contents of the image with this id. Raises OSError and SourceError."""
+    data = source.contents()
+    try:
+        check(image, contents := msgspec.json.decode(data, type=Contents))
+    except (ValueError, RecursionError) as error:  # msgspec's errors, too
+        raise SourceError(f"it sent an invalid image: {error}") from error
+    return contents
 
 
 class LayerClient:

@@ -15,8 +15,6 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
-
 from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.words import size_text
 from swarm_agent.transfers.threads import in_thread
@@ -24,8 +22,8 @@ from swarm_agent.transfers.tickets import SourceError
 
 from .archive import EngineArchive, pack
 from .cache import LayerCache
-from .contents import Contents, check
-from .exchange import LayerClient
+from .contents import Contents
+from .exchange import ImageUnavailable, LayerSource, contents_from
 from .layers import LayerFile
 from .platforms import architecture, can_run
 
@@ -33,13 +31,6 @@ ENGINE_COPIES = 2
 """How often an image lies in the engine's folder while it is loaded: as an archive, and unpacked."""
 
 REPORT = 2.0  # seconds between reports of progress
-
-
-class ImageUnavailable(EngineRefusal):
-    """This host cannot get the image. The message says why."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(404, reason)
 
 
 @dataclass(eq=False)
@@ -66,14 +57,14 @@ class Receiver:
     def received(self) -> int:
         return sum(file.received for file in self._files or ())
 
-    def download(self, client: LayerClient, hostname: str) -> None:
+    def download(self, client: LayerSource, hostname: str) -> None:
         """Download all missing data from this source, and wait until the engine has loaded the image.
 
         Raises OSError and SourceError if another attempt may succeed, else EngineError.
         """
         with closing(client):
             if self._files is None:
-                self._files = self._begin(client.contents())
+                self._files = self._begin(contents_from(client, self.image))
             size, reported = size_text(sum(file.layer.size for file in self._files)), 0.0
             for file in [file for file in self._files if file.received < file.layer.size]:
                 for chunk in client.layer(file.layer.digest, file.received, file.layer.size):
@@ -85,12 +76,7 @@ class Receiver:
         self._wait_loaded()
         self._entry.arrived()
 
-    def _begin(self, data: bytes) -> list[LayerFile]:
-        try:
-            contents = msgspec.json.decode(data, type=Contents)
-            check(self.image, contents)
-        except (ValueError, RecursionError) as error:  # msgspec's errors, too
-            raise SourceError(f"it sent an invalid image: {error}") from error
+    def _begin(self, contents: Contents) -> list[LayerFile]:
         if not can_run(own := architecture(platform.machine()), contents.architecture):
             raise ImageUnavailable(f"the cluster's copy is for {contents.architecture}, and this host is {own}")
         self._omitted = self.engine.present(contents.diff_ids) if self._may_omit else 0

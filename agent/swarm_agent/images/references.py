@@ -38,6 +38,7 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     os: str = ""
     identity: ImageIdentity | None = None
     config: ImageConfig | None = None
+    parent_id: str = ""  # only in image lists
 
 
 def image_reference(image: str) -> str:

@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import platform
+import tempfile
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -30,11 +32,13 @@ from swarm_agent.transfers.tickets import SourceError
 
 from . import exchange
 from .archive import EngineArchive
-from .arrivals import Arrival, Arrivals
+from .arrivals import PULLED, Arrival, Arrivals
 from .cache import LayerCache
+from .exchange import ImageUnavailable
 from .platforms import can_run
-from .receiving import ImageUnavailable, Receiver
+from .receiving import Receiver
 from .references import ImageInfo, digest_in, find, name_for
+from .spares import OwnLayers, Spares, SpareWriter
 
 log = logging.getLogger(__name__)
 
@@ -46,8 +50,7 @@ MAX_STALLED_ROUNDS = 3
 """A transfer fails after this many rounds over all sources without progress."""
 
 PAUSE = 1.0  # seconds between rounds
-CLEANUP_INTERVAL = 60.0  # seconds between cleanups of unused cached layers
-CLEANUPS_PER_PRUNE = 60  # cleanups between two prunes of unused images
+CLEANUP_INTERVAL = 15.0  # seconds between cleanups of unused cached layers
 LEADER_TIMEOUT = 2.5  # seconds to wait for a leader before falling back to the registry
 SHORT_ID = 12
 
@@ -62,12 +65,14 @@ class ImageSharing:
     certificate: Callable[[], NodeCertificate]
     key: Callable[[], str]  # the public key of the leader's signatures
     port: int  # the gossip port, which transfers also use
-    keep: float  # seconds after which unused images from other hosts are removed
 
     def __post_init__(self) -> None:
         self._archive = EngineArchive(Path(self.engine.socket))
-        self._cache = LayerCache(self.folder / "layers", self._archive)
-        self._arrivals = Arrivals(self.folder / "arrived.json", self.engine)
+        self.spares = Spares(self.folder / "spares")
+        self.doubts_spares = False  # one could not be read
+        self._cache = LayerCache(self.folder / "layers", self._archive, self.spares)
+        self.arrivals = Arrivals(self.folder, self.engine)
+        self.arrived = asyncio.Event()  # set when the engine has got an image
         self._downloads = asyncio.Semaphore(AT_ONCE)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image id
         self._work: set[asyncio.Task[None]] = set()
@@ -77,24 +82,18 @@ class ImageSharing:
         await asyncio.to_thread(self._cache.open)
         spawn(self._work, self._cleanup_loop(), "image cleanup")
 
-    async def stop(self, *, leave: bool = False) -> None:
-        """Stop the cleanup and the downloads that `order` started. With `leave`, also remove unused received images."""
+    async def stop(self) -> None:
+        """Stop the cleanup and the downloads that `order` started."""
         await end(*self._work)
-        if leave:
-            await self._remove_unused(0)
 
     async def _cleanup_loop(self) -> None:
         while True:
-            for _ in range(CLEANUPS_PER_PRUNE):
-                await asyncio.sleep(CLEANUP_INTERVAL)
-                self._cache.evict_expired()
-            await self._remove_unused(self.keep)
+            await asyncio.sleep(CLEANUP_INTERVAL)
+            self._cache.evict_expired()
 
-    async def _remove_unused(self, keep: float) -> None:
-        try:
-            await self._arrivals.remove_unused(time.time(), keep)
-        except (EngineError, OSError) as error:
-            log.info("cannot remove unused images: %s", error)
+    def free_cache(self) -> None:
+        """Remove cached layers early, because the disk is short."""
+        self._cache.evict_expired(CLEANUP_INTERVAL)
 
     # --- for this host's tasks ---------------------------------------------------------------------------------------
 
@@ -102,13 +101,30 @@ class ImageSharing:
         """The image's name on this host, to create a container from; "" when it is not here. Raises EngineError."""
         if (info := await find(self.engine, reference)) is not None and self._is_usable(info):
             return name_for(info, reference)
-        if (info := await self._arrivals.find(reference)) is not None and self._is_usable(info):
+        if (info := await self.arrivals.find(reference)) is not None and self._is_usable(info):
             return name_for(info, f"{reference.partition('@')[0]}@{info.id}")
         return ""
 
     def _is_usable(self, info: ImageInfo) -> bool:
         """An older agent accepted images of any architecture. One that a user put here may be meant for an emulator."""
-        return info.id not in self._arrivals or can_run(platform.machine(), info.architecture)
+        return info.id not in self.arrivals or can_run(platform.machine(), info.architecture)
+
+    async def pulled(self, reference: str, before: str = "") -> None:
+        """Note a pull. `before`: the id that the reference had, if any. A name that the host's owner had stays the
+        owner's. Raises EngineError."""
+        if before and before not in self.arrivals.known:
+            return
+        if (info := await find(self.engine, reference)) is not None and info.id != before:
+            tag, now = "" if digest_in(reference) else reference, time.time()
+            self.arrivals.add(info.id, Arrival(tag, reference, now, way=PULLED, came=now))
+            self.arrived.set()
+
+    @asynccontextmanager
+    async def pulling(self, reference: str) -> AsyncIterator[None]:
+        """Note what the block pulls. Raises EngineError."""
+        before = await find(self.engine, reference)
+        yield
+        await self.pulled(reference, before.id if before else "")
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
         """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
@@ -141,21 +157,58 @@ class ImageSharing:
         async with self._locks.setdefault(image, asyncio.Lock()):
             receiver = Receiver(image, await self._tag(image, reference), self._archive, self._cache, report)
             try:
-                await self._try_sources(receiver, reference, offer)
+                if not await self._load_spare(receiver):
+                    await self._try_sources(receiver, ImageRequest(reference=reference, everywhere=True), offer)
                 info = await find(self.engine, receiver.tag)
                 if info is None:
                     raise ImageUnavailable("the image is missing from the engine after it was loaded")
             except BaseException:
                 self._cache.drop(image)  # other hosts may wait for it here
                 raise
-            self._arrivals.add(info.id, Arrival(receiver.tag, reference, time.time()))
+            self.arrivals.add(info.id, Arrival(receiver.tag, reference, time.time(), came=time.time()))
+            self.arrived.set()
         return receiver.tag
 
-    async def _try_sources(self, receiver: Receiver, reference: str, offer: ImageOffer) -> None:
+    async def _load_spare(self, receiver: Receiver) -> bool:
+        """Whether this host's own spare could supply the image. An engine may need a second attempt with all layers."""
+        if (spare := await asyncio.to_thread(self.spares.layers, receiver.image)) is None:
+            return False
+        for _ in range(2):
+            try:
+                await asyncio.wrap_future(in_thread(partial(receiver.download, OwnLayers(*spare), "this host")))
+            except (OSError, SourceError) as failure:
+                log.info("image %s from its spare: %s", receiver.tag, failure)
+            else:
+                return True
+        self.doubts_spares = True
+        return False
+
+    async def make_spare(self, image: str, reference: str) -> None:
+        """Store an image from this host's engine, or else from other hosts. Raises EngineError, OSError."""
+        writer, own = SpareWriter(self.spares, image), ""
+        try:
+            if await find(self.engine, image) is not None:
+                return await asyncio.wrap_future(in_thread(partial(self._export, image, writer)))
+        except ImageUnavailable:
+            raise
+        except (EngineError, OSError, SourceError) as failure:
+            own = f"cannot copy it from the engine: {failure}; "
+        request = ImageRequest(reference=reference, spare=True)
+        try:
+            await self._try_sources(writer, request, await self._ask(request))
+        except ImageUnavailable as failure:
+            raise ImageUnavailable(f"{own}{failure}") from failure
+
+    def _export(self, image: str, writer: SpareWriter) -> None:
+        """Runs in a thread."""
+        with tempfile.TemporaryDirectory(dir=self.folder / "layers") as scratch:
+            writer.download(OwnLayers(*self._archive.layers(image, Path(scratch))), "this host")
+
+    async def _try_sources(self, receiver: Receiver | SpareWriter, request: ImageRequest, offer: ImageOffer) -> None:
         """Download from one source after the other until the image is loaded. Ask for new sources after each round."""
         failures: dict[str, str] = {}  # node id → why
         names: dict[str, str] = {}
-        stalled = 0
+        reference, stalled = request.reference, 0
         while offer.ticket is not None and stalled < MAX_STALLED_ROUNDS:
             before = receiver.received
             for source in offer.sources:
@@ -170,11 +223,11 @@ class ImageSharing:
                     return
             stalled = 0 if receiver.received > before else stalled + 1
             await asyncio.sleep(PAUSE)
-            offer = await self._ask(ImageRequest(reference=reference, failures=failures, everywhere=True))
+            offer = await self._ask(msgspec.structs.replace(request, failures=failures))
         reasons = [f"{names[node_id]}: {reason}" for node_id, reason in failures.items()]
         raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has it")
 
-    def _download(self, receiver: Receiver, source: Source, ticket: Ticket) -> None:
+    def _download(self, receiver: Receiver | SpareWriter, source: Source, ticket: Ticket) -> None:
         """Runs in a thread."""
         context = tls.client_context(self.certificate())
         receiver.download(exchange.LayerClient((source.address, self.port), context, ticket), source.hostname)
@@ -186,7 +239,7 @@ class ImageSharing:
         if ":" not in name.rpartition("/")[2]:
             return f"{name}:{image.removeprefix('sha256:')[:SHORT_ID]}"
         there = await find(self.engine, name)
-        is_free = there is None or there.id == image or there.id in self._arrivals
+        is_free = there is None or there.id == image or there.id in self.arrivals
         if is_free and digest_in(reference) in ("", image):
             return name
         return f"{name}-{image.removeprefix('sha256:')[:SHORT_ID]}"

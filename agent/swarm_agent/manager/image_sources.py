@@ -28,6 +28,9 @@ class ImageSources:
         """Record that the node has the image."""
         self._lines.setdefault(image, {})[node_id] = ""
 
+    def forget(self, image: str) -> None:
+        self._lines.pop(image, None)
+
     def known(self, image: str, alive: Collection[str]) -> bool:
         """Whether a live node has the image."""
         return any(not source for node_id, source in self._lines.get(image, {}).items() if node_id in alive)

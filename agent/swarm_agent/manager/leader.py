@@ -23,6 +23,7 @@ from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
 from .feeds import Feed
 from .gossip_keys import GossipKeys
+from .images import loop as image_loop
 from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
 from .orchestrator.rebalancer import Rebalancer
@@ -44,7 +45,7 @@ log = logging.getLogger(__name__)
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
-FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED]
+FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED, image_loop.FEED]
 """What the hosts get besides Welcome and Assignments."""
 
 
@@ -82,6 +83,7 @@ class Leader:
             CertificateKeeper(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
+            image_loop.ImageLoop(store, self.dispatcher.reports),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,
             GossipKeys(store, lambda keys: keys_settled(keys, {node.id for node in store.view().all(Node)})),

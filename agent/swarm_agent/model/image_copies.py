@@ -37,7 +37,7 @@ class ImageRecord(Stored, frozen=True):
     KIND: ClassVar[str] = "image"
 
     reference: str = ""
-    checked: bool = False  # a host has it, or all managers have looked for it
+    checked: bool = False  # a manager has it, or all managers have looked for it
     origin: str = ""  # LOCAL or REGISTRY; "" while no host has had it
     image: str = ""  # its id; "" while only one worker says what its name means
     architecture: str = ""

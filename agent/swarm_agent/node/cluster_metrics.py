@@ -6,10 +6,12 @@ from collections import Counter
 from collections.abc import Mapping
 
 from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.images.holdings import missing_images
 from swarm_agent.manager.routes.status import route_list
 from swarm_agent.manager.volumes.listing import listing
 from swarm_agent.manager.volumes.unmanaged import warnings_of
-from swarm_agent.model.objects import Service
+from swarm_agent.model.disks import disk_is_short
+from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 
@@ -21,7 +23,16 @@ ROUTER_STATES = ("ready", "updating", "failing", "down")
 
 def families(view: Reader, now: int) -> list[str]:
     """`now`: nanoseconds since the epoch."""
-    return [*_volumes(view, now), _left_behind(view), *_routes(view, now)]
+    return [*_volumes(view, now), _left_behind(view), *_routes(view, now), *_disks_and_images(view)]
+
+
+def _disks_and_images(view: Reader) -> list[str]:
+    short = {node.description.hostname or node.id: 1 for node in view.all(Node) if disk_is_short(node)}
+    missing = {it.spec.name: count for it in view.all(Service) if (count := len(missing_images(view, it)))}
+    return [
+        gauges("swarm_node_disk_short", "1 while a disk is short of space or inodes.", "host", short),
+        gauges("swarm_service_images_missing", "Images that no running host and no registry has.", "service", missing),
+    ]
 
 
 def _by_volume(name: str, help: str, values: Mapping[str, float]) -> str:

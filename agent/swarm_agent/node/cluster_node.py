@@ -34,6 +34,7 @@ from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.keys import load_certificate
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder, state_at
+from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.management.management_client import request_admission
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
@@ -163,6 +164,11 @@ class ClusterNode:
     def volumes(self) -> VolumeKeeper | None:
         """This host's managed volumes; None outside a cluster."""
         return self._membership.workload.volumes if self._membership is not None else None
+
+    @property
+    def image_upkeep(self) -> ImageUpkeep | None:
+        """What looks after this host's images; None outside a cluster."""
+        return self._membership.workload.upkeep if self._membership is not None else None
 
     async def connect_engine(self, node_id: str, *, agent: bool = False) -> socket.socket:
         """A connection to the engine (or agent) of any node of the cluster, from a manager. Raises Unavailable."""

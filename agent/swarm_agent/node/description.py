@@ -1,4 +1,4 @@
-"""Keeps a node's description of itself current: engine, kernel, agent, certificate and addresses in use."""
+"""Keeps a node's description of itself current: engine, kernel, disks, agent, certificate and addresses in use."""
 
 from __future__ import annotations
 
@@ -56,4 +56,6 @@ class Describer:
         worker, state = self._workload.worker, self._node.state
         lacking = "NAT" if self._workload.data_plane.behind_nat else await asyncio.to_thread(wireguard.available)
         uses = await host_uses(worker.engine, state.advertise, state.data_path)
-        return described(await worker.describe(), lacking), uses
+        of_engine = await worker.describe()
+        short = await self._workload.upkeep.check_disks(worker.data_root())
+        return described(replace(of_engine, short_disks=short), lacking), uses

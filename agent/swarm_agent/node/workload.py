@@ -16,8 +16,10 @@ from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity.state import SavedState
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.model.backup_messages import BackupOrders
 from swarm_agent.model.errors import NO_SWARM, Unavailable
+from swarm_agent.model.image_copies import ImageOrders
 from swarm_agent.model.routes import RouterNews, Routes
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.model.volumes import VolumeOrders
@@ -53,8 +55,8 @@ class Workload:
             certificate,
             lambda: self.data_plane.row_key,
             settings.gossip_port,
-            settings.unused_image_days * DAY,
         )
+        self.upkeep = ImageUpkeep(self.images, settings.unused_image_days * DAY, news.publish)
         self.volumes = VolumeKeeper(
             engine, certificate, settings.gossip_port, news.publish, lambda needed: self.worker.fetch(needed)
         )
@@ -81,6 +83,7 @@ class Workload:
         )
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
         self.handlers: dict[type[Any], Callable[[Any], None]] = {}  # for the messages of manager/feeds.py
+        self.handlers[ImageOrders] = self.upkeep.order
         self.handlers[VolumeOrders] = self.volumes.order
         self.router = Router(
             self.data_plane, folder.router, lambda: certificate().key, lambda it: news.publish(RouterNews(report=it))
@@ -99,8 +102,10 @@ class Workload:
         self.data_plane.start()
         self._parts.push_async_callback(lambda: self.router.stop(leave=self._leaving))
         await self.router.start()
-        self._parts.push_async_callback(lambda: self.images.stop(leave=self._leaving))
+        self._parts.push_async_callback(lambda: self.upkeep.stop(leave=self._leaving))
+        self._parts.push_async_callback(self.images.stop)
         await self.images.start()
+        self.upkeep.start()
         self._parts.push_async_callback(lambda: self.volumes.stop(leave=self._leaving))
         self._parts.push_async_callback(lambda: self.worker.remove_all() if self._leaving else self.worker.stop())
         await self.worker.start()

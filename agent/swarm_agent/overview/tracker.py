@@ -17,7 +17,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
-from . import floating, notifications
+from . import disks, floating, images, notifications
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
@@ -35,7 +35,7 @@ EVENTS = 200
 BATCH_SIZE = 50
 """Number of services summarized between yields to the event loop."""
 
-_KINDS = ("cluster", "node", "volume", "service", "data", "backup", "address", "route", "notification")
+_KINDS = ("cluster", "node", "disk", "image", "volume", "service", "data", "backup", "address", "route", "notification")
 """The order of problems of one severity: causes come before their effects."""
 
 _NOUNS = {"service": ("service", "data"), "volume": ("volume",), "backup": ("backup",)}
@@ -185,6 +185,7 @@ class OverviewTracker:
         problems += self._node_problems.values()
         problems += [service.problem for service in services if service.problem is not None]
         problems += (*self._volumes.problems(), *self._routes.problems())
+        problems += (*disks.problems(view, now), *images.problems(view, now))
         problems += notifications.problems(view, now)
         problems += floating.problems(view, now)
         problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))

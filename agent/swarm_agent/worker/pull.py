@@ -110,7 +110,7 @@ class Puller:
         if self._clock() < self._unreachable.get(host, 0.0):
             return f"registry {host} did not answer a moment ago"
         try:
-            async with self._watch.watching(host, stall) as progress:
+            async with self._images.pulling(reference), self._watch.watching(host, stall) as progress:
                 await self._engine.pull(reference, auth, progress)
         except (EngineRefusal, Stalled) as error:
             log.warning("pull of %s failed: %s", reference, error)

@@ -40,6 +40,7 @@ from .content import ContentCopies, as_volume
 from .engine_calls import Container, Engine
 from .files import Confinement, FilesError, FileStore, MissingDependency, confinement, plan_files
 from .gotemplate import TemplateError
+from .log_limit import LogLimit
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
 from .routed_ports import closed_port, open_choice
@@ -93,6 +94,7 @@ class RunnerContext:
     files: FileStore
     puller: Puller
     contents: ContentCopies
+    log_limit: LogLimit
     hostname: str
     node: Node
     resolvers: Callable[[Task], list[str]]
@@ -362,6 +364,7 @@ class Runner:
             async with self._guarded(starting=False):
                 own = await subpaths.for_engine(host.engine, [as_volume(task, mount) for mount in spec.mounts])
                 body, later = self._body(msgspec.structs.replace(spec, image=image, mounts=own + mounts), networks)
+                await host.log_limit.add_to(body)
                 created = await host.engine.create(task.name, body)
         except EngineRefusal as error:
             if error.status != 409:

@@ -59,7 +59,8 @@ def host_counters(data_root: Path = DATA_ROOT) -> Counters:
     ticks = [int(part) for part in _read("/proc/stat").partition("\n")[0].split()[1:9]]
     memory = {line.partition(":")[0]: line.split()[1] for line in _read("/proc/meminfo").splitlines()[:3]}
     files = os.statvfs(data_root if data_root.exists() else "/")
-    used = 100 * (1 - files.f_bavail / files.f_blocks) if files.f_blocks else 0
+    taken = files.f_blocks - files.f_bfree
+    used = 100 * taken / (taken + files.f_bavail) if taken else 0  # as in `df`, reserved blocks do not count
     net_in = net_out = 0
     routed = {line.partition("\t")[0] for line in _read("/proc/net/route").splitlines()[1:]}
     for line in _read("/proc/net/dev").splitlines()[2:]:

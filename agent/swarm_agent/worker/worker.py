@@ -34,6 +34,7 @@ from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
 from .content import ContentCopies
 from .engine_calls import Container, Engine, Event
 from .files import FileStore
+from .log_limit import LogLimit
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
 from .runner import Runner, RunnerContext, TaskNetworks
@@ -82,6 +83,7 @@ class Worker:
             files=FileStore(self.run_dir / "tasks"),
             puller=Puller(self.engine, self.images, time.monotonic),
             contents=ContentCopies(self.engine, self._needing_content),
+            log_limit=LogLimit(self.engine, f"swarm-log-probe-{self.node_id}"),
             hostname=self.hostname,
             node=Node(id=self.node_id),
             resolvers=self.resolvers,
@@ -289,6 +291,7 @@ class Worker:
 
     async def _listen(self) -> None:
         await self.engine.negotiate()
+        self._host.log_limit.forget()
         async for event in self.engine.events([TASK_LABEL], *ACTIONS):
             if event is not None:
                 self._on_event(event)

@@ -66,9 +66,7 @@ class Cluster:
         key, identity = authority.new_key(), authority.Identity(name, "worker", "cluster")
         cert = self.root.issue(authority.new_signing_request(key), identity, self.now, datetime.timedelta(days=1))
         own = NodeCertificate(self.root.cert, cert, key)
-        member = ImageSharing(
-            self.folder / name, self, self.post, lambda: own, lambda: public_key(self.key), self.port, keep=0
-        )
+        member = ImageSharing(self.folder / name, self, self.post, lambda: own, lambda: public_key(self.key), self.port)
         await member.start()
         self.stack.push_async_callback(member.stop)
         return member
@@ -205,7 +203,7 @@ async def test_a_foreign_image_counts_only_if_a_user_put_it_here(
     cluster.loaded.append(b"")
     target = await cluster.member("target")
     assert await target.present(REFERENCE) == IMAGE
-    target._arrivals.add(IMAGE, Arrival("app:1", REFERENCE, 0))
+    target.arrivals.add(IMAGE, Arrival("app:1", REFERENCE, 0))
     assert await target.present(REFERENCE) == ""
 
 
@@ -225,3 +223,26 @@ def test_each_disk_needs_room_only_for_its_own_copies(monkeypatch: pytest.Monkey
     free[other_disk] = 90_000_000
     with pytest.raises(EngineRefusal, match=r"it needs 100 MB, and 90 MB are free in /proc$"):
         check_space(50_000_000, cache, other_disk)
+
+
+@pytest.mark.parametrize("damage", [lambda blob: blob[:CHUNK], lambda blob: blob[::-1]])
+async def test_a_spare_is_whole_despite_a_bad_source_and_needs_no_other_host(cluster: Cluster, damage: Any) -> None:
+    await cluster.source(damage)
+    await cluster.source()
+    target = await cluster.member("target")
+    await target.make_spare(IMAGE, REFERENCE)
+    assert target.spares.complete() == {IMAGE} and not cluster.loaded
+    cluster.sources.clear()
+    await target.get(REFERENCE, cluster.offer(), lambda text: None)
+    assert BLOBS[1] in cluster.loaded[0]
+
+
+async def test_a_damaged_spare_is_not_loaded_and_stops_counting(cluster: Cluster) -> None:
+    await cluster.source()
+    target = await cluster.member("target")
+    await target.make_spare(IMAGE, REFERENCE)
+    (target.spares.place(IMAGE) / file_name(LAYERS[1].digest)).write_bytes(BLOBS[1][::-1])
+    await target.get(REFERENCE, cluster.offer(), lambda text: None)
+    assert BLOBS[1] in cluster.loaded[0] and target.doubts_spares
+    target.spares.scrub()
+    assert not target.spares.complete()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from typing import Any
 
@@ -22,6 +23,9 @@ class EngineImages:
     async def present(self, reference: str) -> str:
         info = await find(self._engine, reference)
         return name_for(info, reference) if info is not None else ""
+
+    def pulling(self, reference: str) -> contextlib.nullcontext[None]:
+        return contextlib.nullcontext()
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
         return ImageOffer()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -46,6 +47,9 @@ class Images:
 
     async def present(self, reference: str) -> str:
         return self.name
+
+    def pulling(self, reference: str) -> contextlib.nullcontext[None]:
+        return contextlib.nullcontext()
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
         return self.on_offer

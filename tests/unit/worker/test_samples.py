@@ -77,7 +77,7 @@ def test_tasks_have_series_while_they_run(monkeypatch: pytest.MonkeyPatch) -> No
 
 def test_the_disk_figure_is_that_of_the_engines_data_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        os, "statvfs", lambda path: SimpleNamespace(f_blocks=100, f_bavail=25 if path == tmp_path else 99)
+        os, "statvfs", lambda path: SimpleNamespace(f_blocks=120, f_bfree=45, f_bavail=25 if path == tmp_path else 99)
     )
     taken = Samples(list, lambda: tmp_path)
     taken.take(0, [])

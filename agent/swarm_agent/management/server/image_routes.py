@@ -1,7 +1,7 @@
 """POST /v1/image on the leader: a member asks where it can get an image.
 
 A node gets a ticket only for images that its tasks need, now or after a volume's move, or that a manager has ordered
-for it (`ImageRoutes.order`).
+for it (`ImageRoutes.order`), or of which it must keep a spare.
 
 The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. Only
 managers, or two nodes that agree, can resolve a tag or registry digest. So no single worker can inject an image.
@@ -24,8 +24,10 @@ from swarm_agent.images.platforms import architecture, can_run
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.image_sources import ImageSources, agreed
+from swarm_agent.manager.images import holdings
 from swarm_agent.manager.volumes.orders import images_for
 from swarm_agent.model.errors import FailedPrecondition, Forbidden
+from swarm_agent.model.image_copies import ImageRecord
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest
 from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.project_folders import images_of
@@ -40,6 +42,7 @@ from .peers import ServedManager, answer, body_of, leading, member_of_leader
 log = logging.getLogger(__name__)
 
 LOOKUP_TTL = 10.0  # seconds that the result of a lookup is cached
+REMEMBERED = 256  # images whose sources stay in memory; the others are looked up again
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
 
 
@@ -79,7 +82,11 @@ class ImageRoutes:
         """Offer the node sources for the image. With `asked.done`, record the outcome instead. Raises Forbidden."""
         view = self._manager.store.view()
         reference = asked.reference
-        if (reference, node_id) not in self._ordered and not _is_needed(view, node_id, reference):
+        record = holdings.record_of(view, reference) or ImageRecord()
+        if asked.spare and not asked.done:
+            if node_id not in record.keepers:
+                raise Forbidden(f"node {node_id} keeps no spare of image {reference}")
+        elif (reference, node_id) not in self._ordered and not _is_needed(view, node_id, reference):
             raise Forbidden(f"node {node_id} has no task with image {reference}")
         node = view.get(Node, node_id)
         wanted = Wanted(reference, architecture(node.description.platform.architecture) if node else "")
@@ -90,18 +97,51 @@ class ImageRoutes:
             return ImageOffer(reason=OFF)
         if not cluster.row_key:
             return ImageOffer(reason="a node has an older agent that cannot share images")
-        image, reason = await self._find(wanted, asked.everywhere)
-        if not image:
+        if asked.spare:
+            image, reason = record.image, ""
+            chosen = [it for it in holdings.ready(view, (*record.spares, *record.engines)) if it != node_id]
+        else:
+            (image, reason), chosen = await self._choose(node_id, wanted, asked, record)
+        if not chosen:
             return ImageOffer(reason=reason)
         nodes = self._ready()
-        chosen = self._sources.choose(wanted.line(image), node_id, nodes, asked.failures)
-        if not chosen:
-            return ImageOffer()
         return ImageOffer(
             ticket=tickets.issue(cluster.row_key, node_id, "image", image, time.time()),
             exact=digest_in(reference) == image,
-            sources=[Source(id_, _name(nodes[id_]), nodes[id_].status.addr) for id_ in chosen],
+            sources=[Source(id_, _name(nodes[id_]), nodes[id_].status.addr) for id_ in chosen if id_ != node_id],
         )
+
+    async def _choose(
+        self, node_id: str, wanted: Wanted, asked: ImageRequest, record: ImageRecord
+    ) -> tuple[Lookup, list[str]]:
+        """The image for a task and its sources. They include the node itself if it has a spare. A pinned image with
+        a spare needs no lookup at first, so no task waits for the engine of a host that has just died."""
+
+        def spares() -> list[str]:
+            fits = can_run(wanted.architecture, record.architecture)
+            return holdings.ready(self._manager.store.view(), record.spares) if fits else []
+
+        is_known = spares() and digest_in(wanted.reference) and not asked.everywhere
+        found = Lookup("") if is_known else await self._find(wanted, asked.everywhere)
+        keepers = spares() if found.image in ("", record.image) else []
+        if keepers:
+            found = Lookup(record.image)
+            self._remember(wanted, record.image)
+        if not found.image:
+            return found, []
+        for keeper in keepers:
+            self._sources.has(wanted.line(found.image), keeper)
+        chosen = self._sources.choose(wanted.line(found.image), node_id, self._ready(), asked.failures)
+        return found, list(dict.fromkeys((*chosen, *keepers)))
+
+    def _remember(self, wanted: Wanted, image: str) -> None:
+        former = self._image_ids.pop(wanted, image)
+        self._image_ids[wanted] = image
+        if former != image:
+            self._sources.forget(wanted.line(former))
+        if len(self._image_ids) > REMEMBERED:
+            oldest = next(iter(self._image_ids))
+            self._sources.forget(oldest.line(self._image_ids.pop(oldest)))
 
     def _finished(self, node_id: str, wanted: Wanted, asked: ImageRequest) -> ImageOffer:
         image = self._image_ids.get(wanted)
@@ -142,7 +182,7 @@ class ImageRoutes:
             found |= await self._ask(asked - managers, reference)
             image = agreed(digest_in(reference), _runnable(wanted, found), managers)
         if last := image or self._image_ids.get(wanted):  # if nobody has it any more, forget its holders
-            self._image_ids[wanted] = last
+            self._remember(wanted, last)
             having = {node_id for node_id, info in _runnable(wanted, found).items() if info.id == image}
             for node_id in sorted(asked):
                 (self._sources.has if node_id in having else self._sources.lost)(wanted.line(last), node_id)

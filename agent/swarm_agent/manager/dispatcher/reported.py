@@ -12,10 +12,11 @@ import re
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.model import levels
+from swarm_agent.model import disks, levels
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.project_folders import MAX_WRITTEN
 from swarm_agent.model.session import DataPath, Hello
+from swarm_agent.model.words import one_line
 
 MAX_TEXT = 2000
 """Maximum length of a task's message or error, in characters."""
@@ -24,6 +25,7 @@ MAX_DESCRIPTION = 128 * 1024
 """Maximum size of a node's description, in bytes. One with a hundred plugins and labels has 20 KiB."""
 
 MAX_PORTS = 1000
+MAX_SHORTAGES, MAX_PATH = 10, 200
 MAX_CPUS = 1_000_000 * 10**9  # NanoCPUs
 MAX_AMOUNT = 2**60  # bytes of memory, or units of a generic resource
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
@@ -80,7 +82,8 @@ def description(report: NodeDescription) -> NodeDescription:
         discrete = resource.discrete_resource_spec
         if discrete is not None and not 0 <= discrete.value <= MAX_AMOUNT:
             raise ValueError(f"the amount of a generic resource is out of range: {discrete.value}")
-    return report
+    known = (it for it in report.short_disks[:MAX_SHORTAGES] if it.resource in disks.LIMITS)
+    return replace(report, short_disks=[replace(it, path=one_line(it.path, MAX_PATH)) for it in known])
 
 
 def agent(hello: Hello) -> AgentDescription | None:

@@ -8,7 +8,8 @@ from typing import NamedTuple
 from swarm_agent.images.references import image_reference
 from swarm_agent.model.deployments import Deployment
 from swarm_agent.model.image_copies import LOCAL, ImageRecord, key_of
-from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.images import SHARING
+from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.project_folders import images_of
 from swarm_agent.store.view import Reader
 
@@ -36,6 +37,10 @@ def needed(view: Reader) -> dict[str, str]:
     """A reference of each needed image, by key."""
     users: list[Service | Deployment] = [*view.all(Service), *view.all(Deployment)]
     return by_key(image for user in users for image in needs_of(user))
+
+
+def is_sharing(view: Reader) -> bool:
+    return any(cluster.spec.labels.get(SHARING) != "off" for cluster in view.all(Cluster))
 
 
 def record_of(view: Reader, image: str) -> ImageRecord | None:

@@ -15,6 +15,7 @@ from typing import Any
 
 from swarm_agent.manager.predicates import accepts_tasks, is_live, occupies_node
 from swarm_agent.model.constraints import ENGINE_LABEL, NODE_LABEL
+from swarm_agent.model.disks import disk_is_short
 from swarm_agent.model.objects import ZERO_TIME, Node, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -58,6 +59,7 @@ class NodeInfo:
         self.id = node.id
         self.node = node
         self.available = accepts_tasks(node)
+        self.short = disk_is_short(node)
         self.labels = {NODE_LABEL + name: value for name, value in node.spec.labels.items()}
         self.labels |= {ENGINE_LABEL + name: value for name, value in node.description.engine.labels.items()}
         self.tasks: dict[str, Task] = {}

@@ -1,7 +1,8 @@
 """Spreading: chooses which eligible node gets the next task of a group.
 
-Tasks are placed one at a time on the best node. Nodes with many recent failures of this service version rank last.
-Among the rest, the node with the fewest tasks of the service wins, then the one with the fewest tasks in total.
+Tasks are placed one at a time on the best node. Nodes with many recent failures of this service version rank last,
+and those with a short disk just before them. Among the rest, the node with the fewest tasks of the service wins, then
+the one with the fewest tasks in total.
 
 Placement preferences split the nodes into *parts* by label value; a missing label counts as a separate value. At each
 level, a task goes to the part that has room and the fewest tasks of the service. The result matches Swarm's evenly
@@ -26,8 +27,9 @@ MAX_LEVELS = 64
 """Maximum number of preferences that the search uses. It recurses once for each, and Python limits recursion."""
 
 Rank = tuple[Any, ...]
-"""Orders the nodes, smaller is better: the service's tasks in the node's part on each level, failure penalty, tasks of
-the service, total tasks, `turn`, and the node itself. `turn` is unique, so nodes are never compared."""
+"""Orders the nodes, smaller is better: on each level whether its disk is short and the service's tasks in its part;
+then penalty, tasks of the service, total tasks, `turn`, and the node itself.
+`turn` is unique, so nodes are never compared."""
 
 
 def descriptors(preferences: Iterable[PlacementPreference]) -> tuple[str, ...]:
@@ -45,7 +47,7 @@ class Search:
     """Finds nodes for one group of tasks. Nothing else may change the node set during the search.
 
     Nodes are checked in order of load. The search stops at the first eligible node with no task of the service and no
-    failure penalty, because no later node can be better. So most searches check only a few nodes.
+    penalty, because no later node can be better. So most searches check only a few nodes.
     """
 
     def __init__(self, nodes: NodeSet, demand: Demand, now: int) -> None:
@@ -77,7 +79,7 @@ class Search:
         service_id = self.demand.service_id
         tasks = sum(info.by_service[service_id] for info in nodes if service_id in info.by_service)
         for count, rank in enumerate(self._spread(nodes, labels), start=tasks):
-            yield count, *rank
+            yield rank[-1].short, count, *rank
 
     def _best_first(self, nodes: list[NodeInfo]) -> Iterator[Rank]:
         """The rank of the best node for each next task. `nodes` are in order of load."""
@@ -100,4 +102,4 @@ class Search:
 
     def _rank(self, info: NodeInfo) -> Rank:
         penalty = info.penalty(self.demand.key, self._now) if info.failures else 0
-        return penalty, info.by_service.get(self.demand.service_id, 0), info.active, info.turn, info
+        return penalty + info.short, info.by_service.get(self.demand.service_id, 0), info.active, info.turn, info

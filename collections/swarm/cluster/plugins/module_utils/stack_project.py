@@ -8,11 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import own_labels, shown_content
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Json, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT, BuildFailed
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import Status
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import shown
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.run import Deployment, recall_folders
@@ -120,7 +119,7 @@ class ComposeProject(Declaration):
         if not set(missing) <= set(self.params["contexts"] or ()):
             self.module.exit_json(changed=False, missing_contexts=missing)
 
-    def build(self, digest: str, arguments: list[str]) -> None:
+    def build(self, digest: str, arguments: list[str]) -> str:
         """Run the host's docker CLI."""
         docker = [self.module.get_bin_path("docker", required=True), f"--host=unix://{self.params['socket']}"]
         # The shell only connects the archive, which may be too large for memory, to standard input.
@@ -133,7 +132,8 @@ class ComposeProject(Declaration):
             subject = (
                 f"the upload of {shown(recipe['folder'])}" if recipe["folder"] else f"the build of {recipe['tags'][0]}"
             )
-            raise ClientError("\n".join([f"{subject} failed:", *output.splitlines()[-BUILD_LINES:]]))
+            raise BuildFailed("\n".join([f"{subject} failed:", *output.splitlines()[-BUILD_LINES:]]), output)
+        return str(output)
 
     def progress(self, statuses: dict[str, Status]) -> None:
         """A module shows no progress."""

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Finds, builds and removes the images that a deployment builds on a manager, and reads images' folders.
+"""Finds and builds the images that a deployment builds on a manager, and reads images' folders.
 
 A build is tagged with the hash of its inputs, so the next run finds it without building. Services are pinned to the
 image's id, and other hosts get that image from the cluster.
@@ -12,6 +12,8 @@ from __future__ import annotations
 import contextlib
 import graphlib
 import json
+import re
+import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -24,13 +26,22 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_values impor
 from .desired import Desired, Json, Options
 from .state import mounts_in
 
-Builder = Callable[[str, list[str]], None]
-"""Runs `docker` with these arguments, and with the archive of this digest as its input. Raises ClientError."""
+Builder = Callable[[str, list[str]], "str | None"]
+"""Runs `docker` with these arguments, and with the archive of this digest as its input. Returns its standard output,
+if it has read that. Raises ClientError."""
 BUILD_ENVIRONMENT = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
 """An attestation holds the time, so with it the same build would get a new id."""
 
 
 T = TypeVar("T")
+
+
+class BuildFailed(ClientError):
+    """`output`: what the builder has printed."""
+
+    def __init__(self, message: str, output: str) -> None:
+        super().__init__(message)
+        self.output = output
 
 
 def for_each(ask: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
@@ -57,6 +68,7 @@ class BuiltImages:
 
     def __init__(self, client: Client, desired: Desired, options: Options) -> None:
         self._client = client
+        self._stack = desired.name
         self._repository = repository_of(desired.name)
         self._options = options
         order = graphlib.TopologicalSorter({digest: it["bases"] for digest, it in desired.builds.items()})
@@ -98,18 +110,37 @@ class BuiltImages:
 
     def build(self, builder: Builder) -> None:
         """Build the missing images, each after its bases, and give all local ones their names."""
+        if self.found:
+            self.note()  # an old build that is wanted again must stay
         for digest, build in self._builds.items():
             if digest not in self.found:
                 # A forced build takes the tag. Without another one, a prune would delete what a rollback needs.
                 if displaced := self._inspect(f"{self._repository}:{digest}"):
                     self._tag(displaced, f"{self._repository}:{displaced['Id'][-12:]}")
-                builder(digest, self._command(digest))
-                self.found[digest] = self._client.get(f"/images/{self._repository}:{digest}/json")
+                self._run(builder, digest)
             image = self.found[digest]
             for name in map(image_name, build["tags"] if "RepoTags" in image else ()):
                 if name not in image["RepoTags"]:
                     self._former[name] = self._inspect(name)
                     self._tag(image, name)
+        if self._former:
+            self.note()
+
+    def _run(self, builder: Builder, digest: str) -> None:
+        """Only its output tells which unnamed images the classic builder has made. A failed build leaves cache too."""
+        began, output = time.monotonic(), ""
+        try:
+            output = builder(digest, self._command(digest)) or ""
+            self.found[digest] = self._client.get(f"/images/{self._repository}:{digest}/json")
+        except BuildFailed as error:
+            output = error.output
+            raise
+        finally:
+            self.note(
+                Seconds=0 if self._builds[digest]["folder"] else time.monotonic() - began,
+                Steps=re.findall(r"(?m) ---> ([0-9a-f]{12})$", output),
+                Result=self.found.get(digest, {}).get("Id", ""),
+            )
 
     def _command(self, digest: str) -> list[str]:
         build, tag = self._builds[digest], f"{self._repository}:{digest}"
@@ -134,14 +165,16 @@ class BuiltImages:
         for digest in (it for it in digests if "RepoTags" in self.found[it] and self.found[it]["Id"] not in in_use):
             self._client.delete(f"/images/{self._repository}:{digest}", force=True)
 
-    def remove_old(self, in_use: Iterable[str]) -> None:
-        """Remove this stack's older builds, except the images with these ids."""
-        kept = {*in_use, *(image["Id"] for image in self.found.values())}
-        for image in self._client.get("/images/json", filters={"reference": {self._repository: True}}):
-            for tag in image.get("RepoTags") or [] if image["Id"] not in kept else ():
-                if tag.startswith(f"{self._repository}:"):
-                    with contextlib.suppress(ApiError):  # a stopped task still has it; a later run removes it
-                        self._client.delete(f"/images/{tag}")
+    def note(self, **more: object) -> None:
+        """Tell the agent which builds are current. It removes the earlier ones when nothing needs them."""
+        images: dict[str, list[str]] = {}
+        for digest, image in self.found.items():
+            names = map(image_name, self._builds[digest]["tags"])
+            images.setdefault(image["Id"], []).extend(name for name in names if name in self._former)
+        with contextlib.suppress(
+            ClientError
+        ):  # as from an older agent; a later deployment's note covers these builds too
+            self._client.post("/swarm-agent/v1/images/builds", {"Stack": self._stack, "Images": images, **more})
 
 
 def declared_folders(client: Client, image: str) -> list[str] | None:
@@ -160,7 +193,7 @@ def pull_image(client: Client, image: str) -> None:
 
 def is_available(client: Client, image: str) -> bool:
     """Whether a host has this image, or its registry. `client` has the registry's credentials, if any."""
-    if any(host.get("ID") for host in client.get("/swarm-agent/v1/images", name=image)):
+    if any(host.get("ID") or host.get("Spare") for host in client.get("/swarm-agent/v1/images", name=image)):
         return True
     try:
         client.get(f"/distribution/{image}/json")

@@ -34,6 +34,7 @@ from .project_folders import CONTENT, deployed_kinds
 from .reading import of_stack, read_stack, read_state
 from .reports import lost_writes, urls_of
 from .rolling import POLL, Rollout
+from .spares import await_spares
 from .state import State
 
 SETTLE_SECONDS = 20
@@ -49,7 +50,7 @@ class Frontend(Protocol):
     def planned(self, plan: Plan) -> None:
         """Called before any change, and again if new images have been read before any service changes."""
 
-    def build(self, digest: str, arguments: list[str]) -> None:
+    def build(self, digest: str, arguments: list[str]) -> str | None:
         """An images.Builder."""
 
     def progress(self, statuses: dict[str, Status]) -> None:
@@ -106,9 +107,9 @@ class Deployment:
                 self._apply(state, plan, lock, frontend)
                 lock.confirm()
             self._report(plan)
-            if builds and self._options.wait:
-                lock.confirm()
-                self._images.remove_old(self._needed_images("Spec", "PreviousSpec"))
+            if self._options.wait:
+                built = {image["Id"] for image in self._images.found.values()}
+                self.outcome.warnings += await_spares(self._client, state, self._options.timeout, built)
 
     @contextlib.contextmanager
     def _untagging(self, lock: Lock) -> Iterator[None]:
@@ -119,9 +120,6 @@ class Deployment:
                 lock.confirm()
                 self._untag()
             raise
-
-    def _needed_images(self, *specs: str) -> set[str]:
-        return image_ids(self._own_services(), *specs) | history.kept_image_ids(self._client, self._desired.name)
 
     def _plan(self) -> tuple[State, Plan]:
         state = read_state(self._access, self._services, self._images, self._desired, self._options)
@@ -141,6 +139,7 @@ class Deployment:
         for image in images:
             try:
                 pull_image(self._services.client_for(image), image if "@" in image else image_name(image))
+                self._images.note(Pulled=[image])
             except ClientError as error:
                 self.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
         return bool(images)
@@ -167,7 +166,8 @@ class Deployment:
         builds = [(step["build"], states.get(short)) for short, step in self._desired.steps.items() if step["build"]]
         self._images.take_names_back({digest for digest, state in builds if state not in (UP, READY)})
         broken = {digest for digest, state in builds if state == FAILED}
-        self._images.discard(broken, self._needed_images("Spec"))
+        kept = history.kept_image_ids(self._client, self._desired.name)
+        self._images.discard(broken, image_ids(self._own_services(), "Spec") | kept)
 
     def _report(self, plan: Plan) -> None:
         """Look at what a running task does not show: its volumes, its routes, and what its predecessor wrote."""

@@ -1,0 +1,104 @@
+"""Removes the images that the cluster has brought (arrivals.py) and no longer needs.
+
+An image stays while it is needed or has a container. One that a newer image of its name has replaced then goes at once.
+Any other may be wanted again, so it stays for `unused_image_days`, unless the disk is short. An image that has a name
+from somebody else belongs to the host's owner. Nothing is removed by force.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from swarm_agent.engine import EngineHttp, EngineRefusal
+from swarm_agent.model.images import BUILDS
+
+from .arrivals import BUILT, RECEIVED, STAGE, Arrival, Arrivals
+from .inventory import names_of
+from .references import ImageInfo, digest_in, repository
+
+log = logging.getLogger(__name__)
+
+SETTLE = 20.0  # seconds for which an image must be seen unused; a service may be removed and created again
+FRESH = 3600.0  # seconds for which an image waits for its first use, even on a short disk
+NOTED = 3600.0  # seconds between two notes of an image's use, each of which is a write
+
+
+class Retention(NamedTuple):
+    """`needed`: keys; None if the leader has not said. `keep`: seconds. `short`: a disk is short."""
+
+    needed: Collection[str] | None
+    keep: float
+    short: bool = False
+
+
+class _ImageUser(msgspec.Struct):
+    image: str = msgspec.field(default="", name="ImageID")
+
+
+def is_due(arrival: Arrival, known: Mapping[str, Arrival], rules: Retention, now: float) -> bool:
+    """Whether an unused image should go."""
+    if rules.needed is None:
+        return arrival.way == RECEIVED and now - arrival.used >= rules.keep
+    if arrival.stage_of and arrival.stage_of not in known:
+        return True
+    name, others = repository(arrival.reference), () if arrival.way == STAGE else known.values()
+    kin = (it for it in others if repository(it.reference) == name and (it.way == BUILT) == (arrival.way == BUILT))
+    if (arrival.served or arrival.way == BUILT) and any(it.came > arrival.came for it in kin):
+        return True
+    is_fresh = not arrival.served and now - arrival.came < FRESH
+    return not is_fresh and (rules.short or now - arrival.used >= rules.keep)
+
+
+def is_adopted(info: ImageInfo, arrival: Arrival) -> bool:
+    """Whether somebody else has tagged, pulled or pushed the image."""
+    ours = {arrival.tag, *arrival.earlier_tags}
+    if any(tag not in ours and not tag.startswith(BUILDS) for tag in info.repo_tags or ()):
+        return True
+    sources = {repository(it) for it in info.repo_digests or () if digest_in(it) != info.id}
+    return bool(sources - {repository(arrival.reference)})
+
+
+class ImageCleaner:
+    """The methods raise EngineError."""
+
+    def __init__(self, engine: EngineHttp, arrivals: Arrivals) -> None:
+        self._engine, self._arrivals = engine, arrivals
+        self._idle: dict[str, float] = {}  # image id → since when it is unused
+
+    async def sweep(self, listed: Mapping[str, ImageInfo], rules: Retention, now: float, at_once: bool = False) -> None:
+        """`listed`: the engine's images, read after the time `now`."""
+        known = self._arrivals.known
+        users = await self._engine.get(list[_ImageUser], "/containers/json", {"all": "1"}) if known else []
+        busy, idle = {it.image for it in users}, {}
+        for image, arrival in list(known.items()):
+            if known.get(image) is not arrival or arrival.came > now:  # it came during this sweep
+                continue
+            if (info := listed.get(image)) is None:
+                del known[image]
+            elif image in busy or any(key in (rules.needed or ()) for key in names_of(info, arrival)):
+                if not arrival.served or now - arrival.used >= NOTED:
+                    arrival.served, arrival.used = True, now
+            else:
+                idle[image] = max(self._idle.get(image, now), arrival.came)
+                if (at_once or now - idle[image] >= SETTLE) and is_due(arrival, known, rules, now):
+                    await self._remove(info, arrival)
+        self._idle = idle
+        self._arrivals.save()
+
+    async def _remove(self, info: ImageInfo, arrival: Arrival) -> None:
+        """The engine deletes an image with its last name, and with it the classic builder's cache of its steps."""
+        tags, adopted = info.repo_tags or [], is_adopted(info, arrival)
+        for name in [it for it in tags if it.startswith(BUILDS)] if adopted else (*tags[1:], info.id):
+            try:
+                await self._engine.ask("DELETE", f"/images/{name}")
+            except EngineRefusal as error:
+                if error.status != 404:
+                    log.debug("image %s stays for now: %s", info.id, error)  # another image may be built on it
+                    return
+        if not adopted:
+            log.info("removed image %s (%s): the cluster no longer needs it", arrival.reference, info.id)
+        self._arrivals.known.pop(info.id, None)

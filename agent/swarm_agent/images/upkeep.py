@@ -1,0 +1,191 @@
+"""Carries out the leader's `ImageOrders` on this host: keeps spares, reports what is here, and cleans up.
+
+Copying, looking and trimming the build cache each have a loop, so that a large copy delays no report.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from swarm_agent.background import end, is_set_within, spawn
+from swarm_agent.engine import EngineError, EngineHttp
+from swarm_agent.model.disks import SPACE
+from swarm_agent.model.image_copies import ImageOrders, ImageReport, stamp_of
+from swarm_agent.model.images import BUILDS, BuildNote
+from swarm_agent.model.objects import DiskShortage
+from swarm_agent.transfers.threads import in_thread
+
+from . import build_cache
+from .arrivals import BUILT, STAGE, Arrival
+from .cleanup import ImageCleaner, Retention
+from .disks import room_of, short_disks
+from .inventory import Inventory, list_images
+from .references import image_reference, repository
+from .sharing import SHORT_ID, ImageSharing
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+PERIOD = 20.0  # seconds between passes that nothing has asked for
+PAUSE = 0.1  # seconds between any two passes
+LONGEST_RETRY = 600.0  # seconds; the wait after a failed copy doubles up to this
+LINGER = 30.0  # seconds that a spare outlasts its order, so that the leader of a restored state can claim it
+SCRUB = 24 * 3600.0  # seconds between two readings of all spares
+TRIM_SOON, TRIM_IDLE = 300.0, 6 * 3600.0  # seconds between trims of the build cache: if it is urgent, and if not
+CONTAINERD = Path("/var/lib/containerd")  # has the images of the containerd store, wherever the data-root is
+
+
+class ImageUpkeep:
+    """`keep`: seconds for which an unused image stays. `publish` sends a report to the leader."""
+
+    def __init__(self, sharing: ImageSharing, keep: float, publish: Callable[[ImageReport], None]) -> None:
+        self._sharing, self._spares, self._arrivals = sharing, sharing.spares, sharing.arrivals
+        self._keep, self._publish = keep, publish
+        self._engine = EngineHttp(sharing.engine.socket)  # in its newest API version, which tells an image's origin
+        self._inventory, self._cleaner = Inventory(self._engine), ImageCleaner(self._engine, self._arrivals)
+        self._cache = build_cache.BuildCache(sharing.folder / "builds.json", sharing.engine)
+        self._orders: ImageOrders | None = None
+        self._report = ImageReport()
+        self._failures: dict[str, tuple[str, float, float]] = {}  # image id → why, when, seconds to wait
+        self._unordered: dict[str, float] = {}  # image id of a spare → since when
+        self._scrubbed = time.monotonic()
+        self._trimmed, self._has_built = -TRIM_IDLE, False
+        self._data_root = sharing.folder
+        self._short: list[DiskShortage] = []
+        self._look_now, self._copy_now = sharing.arrived, asyncio.Event()
+        self._work: set[asyncio.Task[None]] = set()
+
+    def start(self) -> None:
+        spawn(self._work, _repeat(self._look, self._look_now), "image survey")
+        spawn(self._work, _repeat(self._copy, self._copy_now), "spare images")
+        spawn(self._work, _repeat(self._trim, asyncio.Event()), "build cache")
+
+    async def stop(self, *, leave: bool = False) -> None:
+        """With `leave`, also remove the unused images that came from other hosts."""
+        await end(*self._work)
+        try:
+            if leave and self._arrivals.known:
+                now = time.time()
+                await self._cleaner.sweep(await list_images(self._engine), Retention(None, 0), now, at_once=True)
+        except EngineError as error:
+            log.info("cannot remove unused images: %s", error)
+        finally:
+            await self._engine.close()
+
+    def order(self, orders: ImageOrders) -> None:
+        self._orders = orders
+        self._look_now.set()
+        self._copy_now.set()
+
+    async def check_disks(self, data_root: Path) -> list[DiskShortage]:
+        """Read the disks of the engine and the agent. The clean-up follows the result."""
+        folders = (data_root, data_root / "volumes", self._sharing.folder.parent, self._spares.folder, CONTAINERD)
+        self._data_root, self._short = data_root, await asyncio.to_thread(short_disks, folders, self._short)
+        return self._short
+
+    async def note(self, note: BuildNote) -> None:
+        """Take over what a deployment has built or pulled here. Raises EngineError."""
+        now, own, known = time.time(), BUILDS + note.stack.lower(), self._arrivals.known
+        for reference in note.pulled:
+            await self._sharing.pulled(image_reference(reference))
+        listed = await list_images(self._engine)
+        for image, info in listed.items():
+            if own not in map(repository, info.repo_tags or ()):
+                continue
+            if image in note.images:
+                self._arrivals.add(image, Arrival("", own, now, set(note.images[image]), BUILT, came=now))
+            elif image not in known:  # of an earlier release, or an interrupted deployment
+                self._arrivals.add(image, Arrival("", own, now, way=BUILT))
+        began = now - note.seconds
+        parents = {it.parent_id for it in listed.values()}
+        for image, info in listed.items():
+            is_ours = known[image].way == STAGE if image in known else int(info.created or 0) >= int(began)
+            is_loose = not info.repo_tags and image not in parents
+            if is_ours and is_loose and image.removeprefix("sha256:")[:SHORT_ID] in note.steps:
+                self._arrivals.add(image, Arrival("", STAGE, now, way=STAGE, came=now, stage_of=note.result))
+        others = (it for it in listed.values() if it.repo_tags and it.id not in known)
+        if note.seconds and not any(began <= int(it.created or 0) <= now for it in others):  # the owner built too
+            self._cache.note((began, now))
+            self._has_built = True
+        self._look_now.set()
+
+    async def _look(self) -> None:
+        orders, now = self._orders, time.time()
+        needed = None if orders is None else set(orders.needed)
+        if self._short:
+            self._sharing.free_cache()
+        found = None
+        try:
+            listed = await list_images(self._engine) if needed or self._arrivals.known else {}
+            found = await self._inventory.sightings(listed, needed or (), self._arrivals.known)
+        finally:
+            self._report = replace(self._report, stamp=stamp_of(needed or ()), found=found)
+            if orders is not None:
+                await self._tell()
+        if orders is self._orders:
+            await self._cleaner.sweep(listed, Retention(needed, self._keep, bool(self._short)), now)
+
+    async def _tell(self) -> None:
+        spares = await asyncio.to_thread(self._spares.complete)
+        self._publish(replace(self._report, spares=spares, errors={id_: it[0] for id_, it in self._failures.items()}))
+
+    async def _copy(self) -> None:
+        if self._orders is None:
+            return
+        wanted, now = self._orders.keep, time.monotonic()
+        self._failures = {image: it for image, it in self._failures.items() if image in wanted}
+        self._unordered = {it: self._unordered.get(it, now) for it in self._spares.begun() - wanted.keys()}
+        for image in (it for it, since in self._unordered.items() if now - since >= LINGER):
+            await _blocking(partial(self._spares.remove, image))
+        if now - self._scrubbed >= SCRUB or self._sharing.doubts_spares:
+            self._scrubbed, self._sharing.doubts_spares = now, False
+            await _blocking(self._spares.scrub)
+        for image in sorted(wanted.keys() - await asyncio.to_thread(self._spares.complete)):
+            _, failed, wait = self._failures.get(image, ("", now, 0.0))
+            if image in self._orders.keep and now >= failed + wait:
+                await self._make(image, wanted[image], min(max(2 * wait, PERIOD / 2), LONGEST_RETRY))
+
+    async def _make(self, image: str, reference: str, wait: float) -> None:
+        try:
+            await self._sharing.make_spare(image, reference)
+        except (EngineError, OSError) as error:
+            log.warning("cannot keep a spare of image %s: %s", reference, error)
+            self._failures[image] = str(error), time.monotonic(), wait
+            await _blocking(partial(self._spares.remove, image))
+        else:
+            log.info("keeping a spare of image %s", reference)
+            self._failures.pop(image, None)
+        await self._tell()
+
+    async def _trim(self) -> None:
+        interval = TRIM_SOON if self._short or self._has_built else TRIM_IDLE
+        if self._cache.builds and time.monotonic() - self._trimmed >= interval:
+            self._trimmed, self._has_built = time.monotonic(), False
+            room = min(build_cache.SHARE * room_of(self._data_root)[SPACE].total, build_cache.MOST)
+            await self._cache.trim(0 if self._short else room, time.time() - self._keep)
+
+
+async def _blocking(work: Callable[[], T]) -> T:
+    return await asyncio.wrap_future(in_thread(work))
+
+
+async def _repeat(step: Callable[[], Awaitable[Any]], wake: asyncio.Event) -> None:
+    while True:
+        await is_set_within(wake, PERIOD)
+        wake.clear()
+        try:
+            await step()
+        except (EngineError, OSError) as error:
+            log.info("the upkeep of images is postponed: %s", error)
+        except Exception:
+            log.exception("the upkeep of images failed; retrying")
+        await asyncio.sleep(PAUSE)

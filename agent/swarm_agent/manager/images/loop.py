@@ -1,0 +1,77 @@
+"""Keeps a record of each needed image on the leader, and tells the hosts what follows from the records."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.feeds import Feed, HostReports
+from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.deployments import Deployment
+from swarm_agent.model.image_copies import ImageOrders, ImageRecord, ImageReport, stamp_of
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Service
+from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Change, Reader
+
+from .holdings import is_sharing, needed, needs_of
+from .planning import ImagePlanner
+
+PAUSE = 0.2  # seconds between passes, so that no host floods the raft log
+REST = 10  # and this many times as long as the planning took
+
+
+def orders_for(view: Reader, node: Node) -> ImageOrders | None:
+    if levels.current(view) < V0_6:
+        return None
+    keep = {it.image: it.reference for it in sorted(view.find(ImageRecord, node_id=node.id), key=lambda it: it.id)}
+    return ImageOrders(needed=sorted(it.id for it in view.all(ImageRecord)), keep=keep)
+
+
+def _changes_orders(change: Change) -> bool:
+    _, old, new = change
+    return old is None or new is None or (old.image, old.keepers) != (new.image, new.keepers)
+
+
+FEED = Feed(kinds=(ImageRecord,), compute=orders_for, matters=_changes_orders)
+
+
+class ImageLoop(SingleLoop):
+    """The only writer of `ImageRecord`."""
+
+    NAME = "images"
+    KINDS = (Node, Cluster, FeatureLevel)
+
+    def __init__(self, store: Store, reports: HostReports) -> None:
+        super().__init__(store)
+        self._reports = reports
+        reports.listen(ImageReport, lambda _: self.wake())
+
+    def _changed(self, changes: list[Change]) -> None:
+        super()._changed(changes)
+        if any(it.kind in (Service, Deployment) and needs_of(it.old) != needs_of(it.new) for it in changes):
+            self.wake()
+
+    async def reconcile(self) -> None:
+        view, clock = self._store.view(), asyncio.get_running_loop().time
+        if levels.current(view) < V0_6:
+            return
+        began, images = clock(), needed(view)
+        nodes = {node.id: node for node in view.all(Node)}
+        planner = ImagePlanner(nodes, self._reports.latest(ImageReport), stamp_of(images), is_sharing(view))
+        old = {record.id: record for record in view.all(ImageRecord)}
+        new = {key: planner.next(old.get(key) or ImageRecord(id=key, reference=it)) for key, it in images.items()}
+        took = clock() - began
+
+        def write(tx: Tx, keys: Sequence[str]) -> None:
+            for key in keys:
+                if key not in new:
+                    tx.delete(ImageRecord, key)
+                else:
+                    (tx.update if key in old else tx.create)(new[key])
+
+        if changed := [key for key in new | old if old.get(key) != new.get(key)]:
+            await self._store.update_in_parts(changed, write)
+        await asyncio.sleep(max(PAUSE, REST * took))

@@ -1,0 +1,30 @@
+"""The problems of disks that run out of space or inodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.model.disks import disk_is_short
+from swarm_agent.model.objects import Node
+from swarm_agent.store.view import Reader
+
+from .schema import Problem
+
+KIND = "disk"
+
+
+def problems(view: Reader, now: int) -> Iterator[Problem]:
+    """One for each host. That of a lost host stays, because nobody knows that it has ended."""
+    for node in filter(disk_is_short, view.all(Node)):
+        name, found = node.description.hostname or node.id, node.description.short_disks
+        full = any(it.full for it in found)
+        lacking = " and ".join(dict.fromkeys(it.resource for it in found if it.full == full))
+        yield Problem(
+            kind=KIND,
+            id=node.id,
+            name=name,
+            text=f"a disk of {name} is {'almost out' if full else 'short'} of {lacking}",
+            reason=f"new tasks prefer other hosts; delete files on the disk of "
+            f"{' and '.join(dict.fromkeys(it.path for it in found))}, move a volume away, or enlarge the disk",
+            severity="bad" if full else "warning",
+        )

@@ -1,0 +1,168 @@
+"""Log limits, the removal of images and of build cache, and spares, against a real engine."""
+
+import asyncio
+import contextlib
+import io
+import json
+import os
+import subprocess
+import tarfile
+import time
+
+import pytest
+
+from swarm_agent.images import cleanup, upkeep
+from swarm_agent.images.disks import short_disks
+from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.model.image_copies import ImageOrders, key_of
+from swarm_agent.model.images import BuildNote
+from swarm_agent.worker.engine_calls import Engine
+from swarm_agent.worker.log_limit import OPTIONS, LogLimit
+from tests.support.private_engine import IMAGE, PrivateEngine, missing
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
+
+
+@pytest.fixture(scope="module")
+def engine():
+    with contextlib.closing(PrivateEngine()) as engine:
+        engine.start()
+        engine.load_image()
+        yield engine
+
+
+class Host:
+    def __init__(self, api, folder):
+        self.api, self.reports = api, []
+        self.sharing = ImageSharing(folder / "images", api, None, None, None, 0)
+        self.upkeep = upkeep.ImageUpkeep(self.sharing, 3600, self.reports.append)
+
+    async def build(self, tag, text, builder="1"):
+        """Returns the id. Builder 2 is BuildKit."""
+        with tarfile.open(fileobj=(context := io.BytesIO()), mode="w") as archive:
+            for name, data in {"Dockerfile": f"FROM {IMAGE}\nCOPY {text} /\n", text: text}.items():
+                (entry := tarfile.TarInfo(name)).size = len(data)
+                archive.addfile(entry, io.BytesIO(data.encode()))
+        async with self.api.open("POST", "/build", {"t": tag, "version": builder}, context.getvalue()) as reply:
+            assert b"errorDetail" not in (answer := await reply.read()), answer
+        return (await self.api.get(dict, f"/images/{tag}/json"))["Id"]
+
+    async def deploy(self, text, builder="1"):
+        began = time.time()
+        image = await self.build(f"swarm-build/s:{text}", text, builder)
+        await self.cache()
+        await self.upkeep.note(BuildNote("s", {image: []}, time.time() - began + 0.1))
+        return image
+
+    async def cache(self):
+        """The ids of the records, once the builder has released them."""
+
+        async def released():
+            usage = await self.api.get(dict, "/system/df")
+            return not any(it["InUse"] for it in usage["BuildCache"] or ()) and usage
+
+        return {it["ID"] for it in (await until(released, every=0.1))["BuildCache"] or ()}
+
+
+@pytest.fixture
+async def host(engine, tmp_path, monkeypatch):
+    for module, name in ((upkeep, "PERIOD"), (upkeep, "LINGER"), (cleanup, "SETTLE")):
+        monkeypatch.setattr(module, name, 0.1)
+    async with Engine(str(engine.socket)) as api:
+        host = Host(api, tmp_path)
+        await host.sharing.start()
+        yield host
+        await host.upkeep.stop()
+        await host.sharing.stop()
+
+
+async def test_only_unneeded_builds_go(host, engine):
+    unnamed = await host.build("own:1", "own")
+    await host.build("own:1", "own2")
+    needed, stopped, adopted, base, old, new = [await host.deploy(text) for text in "abcdef"]
+    engine.docker("create", stopped)
+    engine.docker("tag", adopted, "mine:1")
+    engine.docker("commit", (container := engine.docker("create", base)), "child:1")
+    engine.docker("rm", container)
+    host.upkeep.start()
+    host.upkeep.order(ImageOrders(needed=[key_of(needed)]))
+    await until(lambda: old not in host.sharing.arrivals.known)
+    left = set(engine.docker("images", "-aq", "--no-trunc").split())
+    assert old not in left and {unnamed, needed, stopped, adopted, base, new} <= left
+
+
+async def test_an_unnamed_stage_goes_with_its_build(host, engine):
+    theirs, old, new, _ = [await host.build("scratchy:1", text) for text in "wxyz"]
+    for stage in (old, new):
+        build = await host.deploy(stage[7:19])
+        await host.upkeep.note(BuildNote("s", {build: []}, 3600, steps=[stage[7:19]], result=build))
+    host.upkeep.start()
+    host.upkeep.order(ImageOrders())
+    await until(lambda: old not in host.sharing.arrivals.known)
+    assert {theirs, old, new} & set(engine.docker("images", "-aq", "--no-trunc").split()) == {theirs, new}
+
+
+async def test_a_pull_is_the_clusters_unless_the_owner_had_that_name(host):
+    await host.build("theirs:1", "t")
+    for name in ("theirs:1", "ours:1"):
+        async with host.sharing.pulling(name):
+            image = await host.build(name, name[:3])
+    assert list(host.sharing.arrivals.known) == [image]
+
+
+async def test_spares_share_layers_and_follow_the_orders(host):
+    one, two = await host.deploy("one"), await host.deploy("two")
+    needed = [key_of(one), key_of(two)]
+    host.upkeep.start()
+    host.upkeep.order(ImageOrders(needed=needed, keep={one: "one", two: "two"}))
+    await until(lambda: host.reports and host.reports[-1].spares == {one, two})
+    assert sorted(path.stat().st_nlink for path in host.sharing.spares.place(one).iterdir()) == [1, 1, 2]
+    host.upkeep.order(ImageOrders(needed=needed, keep={two: "two"}))
+    await until(lambda: host.reports[-1].spares == {two})
+
+
+@pytest.fixture
+def small(tmp_path):
+    (folder := tmp_path / "small").mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=40", "tmpfs", folder], check=True)
+    yield folder
+    subprocess.run(["umount", folder], check=True)
+
+
+async def test_a_disk_without_inodes_loses_the_build_cache_of_deployments_only(host, small):
+    await host.build("own:2", "private", builder="2")
+    theirs = await host.cache()
+    await asyncio.sleep(1.2)  # an image's time is in whole seconds
+    await host.deploy("cached", builder="2")
+    assert theirs and await host.cache() > theirs
+    assert not short_disks([small], ())
+    for number in range(os.statvfs(small).f_favail):
+        os.mkdir(small / str(number))
+    assert (await host.upkeep.check_disks(small))[0].resource == "inodes"
+    host.upkeep.start()
+
+    async def is_trimmed():
+        return await host.cache() == theirs
+
+    await until(is_trimmed, every=0.3)
+
+
+@pytest.mark.parametrize(
+    ("flags", "own", "wanted"),
+    [
+        ((), {}, ("json-file", OPTIONS)),
+        ((), {"LogConfig": {"Type": "json-file"}}, ("json-file", {})),
+        (("--log-opt", "max-size=1g"), {}, ("json-file", {"max-size": "1g"})),
+        (("--log-driver", "local"), {}, ("local", {})),
+    ],
+)
+async def test_logs_are_limited_unless_somebody_has_chosen(engine, flags, own, wanted):
+    engine.remove_containers()
+    engine.stop()
+    engine.start(*flags)
+    async with Engine(str(engine.socket)) as api:
+        await LogLimit(api, "probe").add_to(body := {"Image": IMAGE, "HostConfig": dict(own)})
+        await api.create("task", body)
+    assert tuple(json.loads(engine.docker("inspect", "task"))[0]["HostConfig"]["LogConfig"].values()) == wanted
+    assert engine.docker("ps", "-a", "--format", "{{.Names}}") == "task"

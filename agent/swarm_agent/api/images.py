@@ -3,7 +3,6 @@
 GET  /distribution/NAME/json        resolve a name to a digest; the CLI pins services to it
 GET  /swarm-agent/v1/images?name=N  list the images of all hosts, or the hosts that have image N
 POST /swarm-agent/v1/images/push    distribute an image to hosts, or report the progress
-GET  /swarm-agent/v1/images/copies  where the needed images are that no registry has; ?stack=NAME, ?without=NODE
 POST /swarm-agent/v1/images/builds  a deployment says what it has built or pulled on this host
 """
 
@@ -22,14 +21,12 @@ from swarm_agent.engine import EngineHttp
 from swarm_agent.images.origins import ImageOrigin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find as find_object
-from swarm_agent.manager.images import holdings, safety
+from swarm_agent.manager.images import holdings
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import NO_SWARM, BadRequest, NotFound, Unavailable, message_of
 from swarm_agent.model.image_copies import ImageRecord
 from swarm_agent.model.images import BuildNote
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.specs import Platform, ServiceSpec
 
@@ -43,7 +40,6 @@ T = TypeVar("T")
 PUSH = "/swarm-agent/v1/images/push"
 REGISTRY_TIMEOUT = 40.0  # seconds; the engine itself gives up after 15 s for HTTPS and 15 s for HTTP
 LOCAL_TIMEOUT = 2.0  # seconds to wait for Docker Hub if an image with a name like "app" was built on this host
-HAND_OVER = 30.0  # seconds that the removal of a node waits for copies; a hostile node must not delay it for longer
 LONGEST_BUILD = 24 * 3600.0  # seconds
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
@@ -228,24 +224,6 @@ async def push_image(context: Context) -> Response:
     names = {node.id: node.description.hostname or node.id for node in nodes}
     # By host name: "done", an error, or "" while in progress.
     return json_response({"Outcome": {names[id_]: end for id_, end in outcome.items() if id_ in names}})
-
-
-async def list_copies(context: Context) -> Response:
-    """Raises FailedPrecondition below feature level 4."""
-    view, query = await context.store.read(), context.request.query
-    levels.require(view, V0_6, "the list of image copies")
-    without = find_object(view, Node, query["without"]).id if query.get("without") else ""
-    return json_response(safety.survey(view, query.get("stack", ""), without))
-
-
-async def hand_over(context: Context) -> None:
-    """Before a running node is removed, wait a while for the copies of images that only it has."""
-    for _ in range(int(HAND_OVER / 0.5)):
-        view = await context.store.read()
-        found = safety.survey(view, without=find_object(view, Node, context.term).id)
-        if not any(it.state is safety.CopyState.COPYING and not it.hosts for it in found):
-            return
-        await asyncio.sleep(0.5)
 
 
 async def note_builds(context: LocalContext) -> Response:

@@ -36,7 +36,7 @@ from swarm_agent.store.view import View
 
 from .context import Context, Handler
 from .filters import PRUNE_FILTERS, Filters, check_words, has_labels, has_prefix, is_in, parse_filters
-from .images import hand_over
+from .image_copies import hand_over
 from .message import EMPTY, NO_CONTENT, Response, json_list, json_response
 from .system import shown
 from .versions import show

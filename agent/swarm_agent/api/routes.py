@@ -125,7 +125,7 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("GET", "/swarm-agent/v1/explain"): Route(this_node.explain),
     ("GET", "/swarm-agent/v1/explain/{id}"): Route(on_manager="operations.explain_object"),
     ("GET", "/swarm-agent/v1/images"): Route(images.list_images),
-    ("GET", "/swarm-agent/v1/images/copies"): Route(on_manager="images.list_copies"),
+    ("GET", "/swarm-agent/v1/images/copies"): Route(on_manager="image_copies.list_copies"),
     ("POST", "/swarm-agent/v1/images/builds"): Route(images.note_builds),
     ("POST", "/swarm-agent/v1/images/push"): Route(on_manager="images.push_image"),
     ("GET", "/swarm-agent/v1/level"): Route(this_node.level),

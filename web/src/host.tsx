@@ -4,6 +4,7 @@ import { availability } from "./actions";
 import { Chart, Spark } from "./chart";
 import { type HostDetail, type Samples, useDetail } from "./detail";
 import { ago, bytes, counted, duration, percent, rate } from "./format";
+import { HostLoss } from "./losses";
 import { type Host, type Task, compare, isWanted, taskName } from "./model";
 import { Dot, Facts, type PageProps, Section, Swatch, Trouble, serviceLink } from "./parts";
 import { TaskState } from "./service";
@@ -114,6 +115,8 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
           )}
         </aside>
       </div>
+
+      {ready && <HostLoss cluster={cluster} host={host} />}
     </>
   );
 }

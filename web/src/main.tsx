@@ -7,6 +7,7 @@ import { type Action, ActionDialog } from "./actions";
 import { type Session, get, post } from "./api";
 import { Events } from "./events";
 import { HostPage } from "./host";
+import { Losses } from "./losses";
 import { local } from "./format";
 import { type Change, type Cluster, type Overview as Whole, apply, begin, find } from "./model";
 import { Overview } from "./overview";
@@ -196,6 +197,7 @@ function App() {
 function Page({ at, ...props }: PageProps & { at: Place }) {
   const { services, nodes } = props.cluster;
   if (at.page === "events") return <Events {...props} query={at.query} />;
+  if (at.page === "losses") return <Losses cluster={props.cluster} />;
   if (at.page === "routes") return <Routes {...props} query={at.query} />;
   if (at.page === "volumes") return <Volumes {...props} query={at.query} />;
   if (at.page === "services") {

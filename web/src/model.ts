@@ -3,7 +3,7 @@
 export type Level = "ok" | "busy" | "warning" | "bad";
 
 export interface Problem {
-  kind: "service" | "node" | "cluster" | "volume" | "backup" | "data" | "route";
+  kind: string;
   id: string;
   name: string;
   text: string;

@@ -2,6 +2,7 @@
 
 import { useMemo, useState } from "preact/hooks";
 import { ago, count, counted, shortImage } from "./format";
+import { LossLine } from "./losses";
 import { HostMap } from "./map";
 import { type Cluster, type Port, type Problem, type Route, type Service, byName, fitting, shortName } from "./model";
 import { Count, Dot, type PageProps, Section, Swatch, hostLink, listLink, serviceLink, still, useRows } from "./parts";
@@ -51,7 +52,8 @@ function byService(routes: Route[]): Map<string, Route[]> {
   return groups;
 }
 
-function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cluster }) {
+function Summary({ cluster }: { cluster: Cluster }) {
+  const { summary, services, nodes, tasks } = cluster;
   const [all, setAll] = useState(false);
   const shown = all ? summary.problems : summary.problems.slice(0, FIRST_PROBLEMS);
   const size = (table: object, one: string) => counted(Object.keys(table).length, one);
@@ -66,6 +68,7 @@ function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cl
         {size(nodes, "host")}, {size(services, "service")}, {size(tasks, "task")}
         {!!summary.level && ` · agent ${versions.join(" and ")}, feature level ${summary.level}`}
       </p>
+      <LossLine cluster={cluster} />
       {shown.length > 0 && (
         <ul class="problems">
           {shown.map((problem) => (
@@ -85,10 +88,11 @@ function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cl
   );
 }
 
-const LINKS: Record<Exclude<Problem["kind"], "cluster">, (name: string) => string> = {
+const LINKS: Record<string, (name: string) => string> = {
   service: serviceLink,
   data: serviceLink,
   node: hostLink,
+  disk: hostLink,
   volume: (name) => listLink("volumes", name),
   backup: (name) => listLink("volumes", name),
   route: (name) => listLink("routes", name),
@@ -97,10 +101,10 @@ const LINKS: Record<Exclude<Problem["kind"], "cluster">, (name: string) => strin
 const ProblemText = ({ problem }: { problem: Problem }) => (
   <div>
     <p>
-      {problem.kind === "cluster" ? (
+      {!(problem.kind in LINKS) ? (
         <strong>{problem.name}</strong>
       ) : (
-        <a href={LINKS[problem.kind](problem.name)}>{problem.name}</a>
+        <a href={LINKS[problem.kind]!(problem.name)}>{problem.name}</a>
       )}
       : {problem.text}
     </p>

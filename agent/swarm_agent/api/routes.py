@@ -129,6 +129,8 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/images/builds"): Route(images.note_builds),
     ("POST", "/swarm-agent/v1/images/push"): Route(on_manager="images.push_image"),
     ("GET", "/swarm-agent/v1/level"): Route(this_node.level),
+    ("GET", "/swarm-agent/v1/losses"): Route(on_manager="losses.report"),
+    ("GET", "/swarm-agent/v1/losses/{id}"): Route(on_manager="losses.report"),
     ("POST", "/swarm-agent/v1/managers"): Route(this_node.try_managers),
     ("GET", "/swarm-agent/v1/members"): Route(this_node.members),
     ("GET", "/swarm-agent/v1/mesh"): Route(this_node.mesh),

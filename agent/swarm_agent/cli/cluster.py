@@ -13,6 +13,7 @@ from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
+from .losses import show_losses
 from .overlaps import show_overlaps
 from .problems import show_problems
 
@@ -23,7 +24,13 @@ def add_commands(commands: Commands) -> None:
     add_json(add_command(commands, "status", status, "show this host's state, the nodes and the services"))
 
     parser = add_command(commands, "explain", explain, "explain the state of a service, task or node")
-    parser.add_argument("term", metavar="SERVICE|TASK|NODE", help="a name, an id, an id prefix, or SERVICE.SLOT")
+    subject = parser.add_mutually_exclusive_group(required=True)
+    subject.add_argument(
+        "term", metavar="SERVICE|TASK|NODE", nargs="?", help="a name, an id, an id prefix, or SERVICE.SLOT"
+    )
+    subject.add_argument(
+        "--lose", metavar="HOST", nargs="?", const="", help="predict the loss of this host, or of each"
+    )
     parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="kind of object to explain")
     parser.add_argument("--json", action="store_true", help="print the agent's response as JSON")
 
@@ -111,14 +118,20 @@ def _hostname(node: dict[str, dict[str, str]]) -> str:
     return node["Description"].get("Hostname", "")
 
 
-def explain(agent: Agent, console: Console, term: str, kind: str, json: bool) -> None:
+def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lose: str | None = None) -> None:
     """Explain why a task waits, why it was moved or replaced, why a node is empty.
 
     swarmctl explain web                   whether it matches its spec, why tasks wait, which were replaced and why
     swarmctl explain web.2                 the newest task in this slot
     swarmctl explain web.2.k3jx…           one task (also by id or id prefix)
     swarmctl explain --kind node web       the node, if a service has the same name
+    swarmctl explain --lose host2          what its loss would cost, and the remedies; changes nothing
     """
+    if lose is not None:
+        if kind:
+            raise CommandError("--kind does not apply to --lose")
+        show_losses(agent, console, lose, json)
+        return
     answer = agent.json(f"/swarm-agent/v1/explain/{quote(term, safe='')}" + (f"?kind={kind}" if kind else ""))
     if json:
         console.print_json(data=answer)

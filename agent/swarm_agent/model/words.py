@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 
 def counted(number: float, one: str, many: str = "") -> str:
     """The number with its noun: "1 slot", "2 slots". Give `many` if it is not `one` with an s: "task is", "tasks
@@ -23,3 +25,17 @@ def size_text(size: int, *, binary: bool = False) -> str:
     while amount >= step - 0.5 and units[1:]:
         amount, units = amount / step, units[1:]
     return f"{amount:.{4 if binary else 3}g} {units[0]}"
+
+
+def age_text(seconds: float) -> str:
+    """A length of time in its largest useful unit: "90 minutes", "7 hours"."""
+    for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
+        if seconds >= 2 * length:
+            return counted(seconds // length, unit)
+    return counted(max(0, seconds // 1), "second")
+
+
+def listed(names: Sequence[str], most: int = 3) -> str:
+    """Names in a sentence: "a and b", "a, b, c and 2 more"."""
+    parts = [*names[:most], f"{len(names) - most} more"] if len(names) > most else names
+    return " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))

@@ -59,6 +59,20 @@ def deploy(session: Session, options: argparse.Namespace, output: Output) -> Non
         output.warn(outcome.warnings)
     output.heading(f"Stack {desired.name} is running")
     output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
+    _show_losses(session, desired.name)
+
+
+def _show_losses(session: Session, stack: str) -> None:
+    """The deployment has succeeded, whatever happens here."""
+    try:
+        report = session.client.get("/swarm-agent/v1/losses", stack=stack)
+    except ClientError as error:
+        if getattr(error, "status", 0) != 404:  # agents before 0.6
+            session.output.warn([f"cannot tell what the loss of a host would cost: {error}"])
+        return
+    session.output.line(
+        f"{report['Summary']}." + (" See `swarm explain --lose`." if report["Severity"] != "ok" else "")
+    )
 
 
 def _read(session: Session) -> tuple[Desired, dict[str, Build], str]:

@@ -1,0 +1,51 @@
+"""GET /swarm-agent/v1/losses[/NODE][?stack=NAME]: what the loss of each host, or of one, would cost."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from functools import partial
+
+from swarm_agent.manager.control.lookup import find
+from swarm_agent.manager.control.routes import routed
+from swarm_agent.manager.loss.report import is_of, predict
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.routes import probe
+from swarm_agent.model.errors import FailedPrecondition
+from swarm_agent.model.kinds import KINDS
+from swarm_agent.model.objects import Node
+from swarm_agent.transfers.threads import in_thread
+
+from .context import Context
+from .message import Response, json_response
+
+TIME_FOR_NAMES, TIME_FOR_HOSTS = 2.0, 3.0  # seconds; each deployment and each open page asks
+LOOKUPS_AT_ONCE = 16
+
+
+async def report(context: Context) -> Response:
+    view, stack = await context.store.read(), context.request.query.get("stack", "")
+    only = find(view, Node, context.term) if context.term else None
+    if only is not None and node_is_lost(only):
+        raise FailedPrecondition(f"{only.description.hostname} is down already; `swarmctl status` shows the effects")
+    names = {name for service, wanted in routed(view) if is_of(stack, service) for name in wanted.hosts}
+    addresses, objects = await _resolve(names), [one for kind in KINDS for one in view.all(kind)]
+    end = time.monotonic() + TIME_FOR_HOSTS
+    work = partial(
+        predict, objects, addresses, time.time_ns(), only=only, stack=stack, has_time=lambda: time.monotonic() < end
+    )
+    return json_response(await asyncio.wrap_future(in_thread(work)))
+
+
+async def _resolve(names: set[str]) -> dict[str, list[str]]:
+    """A name that fails or is late has no addresses."""
+    found, slots = {name: list[str]() for name in names}, asyncio.Semaphore(LOOKUPS_AT_ONCE)
+
+    async def ask(name: str) -> None:
+        with contextlib.suppress(OSError, UnicodeError):
+            async with asyncio.timeout(TIME_FOR_NAMES), slots:
+                found[name] = await asyncio.wrap_future(in_thread(lambda: probe.resolve(name.replace("*", "any-name"))))
+
+    await asyncio.gather(*map(ask, names))
+    return found

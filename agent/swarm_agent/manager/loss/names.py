@@ -1,0 +1,54 @@
+"""The findings about the names of routes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.routes.floating import floating_addresses
+from swarm_agent.model import host_use
+from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
+from swarm_agent.model.objects import Node
+from swarm_agent.model.routes import is_router
+
+from .rehearsal import Rehearsal
+
+_FLOAT = "point the name at a floating address (swarm_router_address) or at a load balancer"
+
+
+def findings(run: Rehearsal, names: Mapping[str, Collection[str]]) -> Iterator[LossFinding]:
+    """`names`: each with its addresses in DNS."""
+    if not is_router(run.node):
+        return
+    routers = run.after.find(Node, router="yes")
+    others = [node for node in routers if not node_is_lost(node)]
+    floating = {one.address: bool(one.holders or one.standby) for one in floating_addresses(run.after)}
+    alive = {address for node in others for address in _addresses(node)} | set(filter(floating.get, floating))
+    dead = {*floating, *(address for node in routers for address in _addresses(node))} - alive
+    own = {*floating, *_addresses(run.node)} - alive
+    for name, addresses in ((name, set(names[name])) for name in sorted(names)):
+        if not others:
+            yield LossFinding("name", name, BAD, f"{name} loses its only router", f"add a router, and {_FLOAT}", name)
+        elif addresses & own and addresses <= dead:
+            yield LossFinding("name", name, BAD, f"{name} points only to this host", _FLOAT, name)
+        elif addresses & own:
+            text = f"{name} also points to this host, so some clients wait or fail"
+            yield LossFinding("name", name, WARNING, text, _FLOAT, f"some requests for {name}")
+        elif not addresses or addresses - alive - dead:
+            yield _unknown(name, min(addresses - alive - dead, default=""))
+        else:
+            where = "a floating address that another router can hold" if addresses & set(floating) else "other routers"
+            yield LossFinding("name", name, OK, f"{name} points to {where}")
+
+
+def _unknown(name: str, address: str) -> LossFinding:
+    text = f"{name} points to {address}, which no router has" if address else f"this manager cannot resolve {name}"
+    remedy = f"a load balancer needs no change; if the name leads to one host, as through NAT, {_FLOAT}"
+    return LossFinding("name", name, WARNING, f"{text}, so its fate is unknown", remedy, f"perhaps {name}")
+
+
+def _addresses(node: Node) -> set[str]:
+    return {
+        node.status.addr,
+        *(use.subnet for use in node.host_uses if use.kind in (host_use.MEMBER, host_use.ADDRESS)),
+    }

@@ -1,0 +1,87 @@
+"""Collects the findings of each host, and sums them up in one line."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.volumes.records import usage
+from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.losses import OK, SEVERITIES, WARNING, HostLoss, LossFinding, LossReport
+from swarm_agent.model.objects import Node, Service, Stored
+from swarm_agent.model.volumes import Volume
+from swarm_agent.model.words import counted, listed
+
+from . import data, names, services
+from .rehearsal import Rehearsal, copy_of, rehearse
+
+_KINDS = ("quorum", "volume", "state", "service", "image", "folder", "name")
+
+Addresses = Mapping[str, Collection[str]]
+
+
+def is_of(stack: str, service: Service) -> bool:
+    return stack in ("", service.spec.labels.get(STACK))
+
+
+def predict(
+    objects: Sequence[Stored],
+    addresses: Addresses,
+    now: int,
+    *,
+    only: Node | None = None,
+    stack: str = "",
+    has_time: Callable[[], bool] = lambda: True,
+) -> LossReport:
+    """Rehearse the loss of one node, or of each that is up. With `stack`, omit the findings of other services."""
+    tables = copy_of(objects)
+    view = tables.view()
+    nodes = [only] if only else [node for node in view.all(Node) if not node_is_lost(node)]
+    nodes.sort(key=lambda node: (node.manager_status is None, not view.find(Volume, node_id=node.id)))
+    users, hosts = usage(view), list[HostLoss]()
+    for node in nodes:
+        run = rehearse(tables, node, now)
+        found = sorted(_findings(run, users, addresses, stack), key=_rank)
+        hosts.append(HostLoss(node.id, run.host, found[0].severity, found))
+        if not has_time():
+            break
+    hosts.sort(key=lambda host: (_rank(host.findings[0])[:2], host.hostname))
+    unchecked, worst = len(nodes) - len(hosts), hosts[0].severity if hosts else WARNING
+    summary = _summary(hosts, is_all=only is None and not unchecked)
+    if unchecked:
+        summary, worst = (
+            f"{summary}; {counted(unchecked, 'host was', 'hosts were')} not checked",
+            min(worst, WARNING, key=SEVERITIES.index),
+        )
+    return LossReport(worst, summary, hosts, unchecked)
+
+
+def _rank(finding: LossFinding) -> tuple[int, int, str]:
+    return SEVERITIES.index(finding.severity), _KINDS.index(finding.kind), finding.name
+
+
+def _findings(
+    run: Rehearsal, users: Mapping[str, list[Service]], addresses: Addresses, stack: str
+) -> Iterator[LossFinding]:
+    yield from data.of_managers(run)
+    for service in run.before.all(Service):
+        if is_of(stack, service):
+            yield from services.findings(run, service)
+            yield from data.unmanaged(run, service)
+    for volume in run.before.find(Volume, node_id=run.node.id):  # includes those that move there
+        using = users.get(volume.name, [])
+        if volume.node_id == run.node.id and (not stack or any(is_of(stack, one) for one in using)):
+            yield data.of_volume(run, volume, using)
+    yield from names.findings(run, addresses)
+
+
+def _summary(hosts: Sequence[HostLoss], *, is_all: bool) -> str:
+    if not hosts:
+        return "No host is up"
+    first, *others = (host for host in hosts if host.severity == hosts[0].severity)
+    if first.severity == OK:
+        which = "any one host" if is_all else "any checked host" if others else first.hostname
+        return f"The cluster copes with the loss of {which}"
+    costs = dict.fromkeys(one.cost for one in first.findings if one.severity == first.severity)
+    more = f"; {listed([host.hostname for host in others])} would be missed too" if others else ""
+    return f"Losing {first.hostname} would cost {listed(list(costs))}{more}"

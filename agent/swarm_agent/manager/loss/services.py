@@ -1,0 +1,93 @@
+"""The findings about a service's tasks and images."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from swarm_agent.manager.images.holdings import missing_images
+from swarm_agent.manager.orchestrator.slots import is_replicated_by_slots
+from swarm_agent.manager.orchestrator.tasks import may_run_on, slot_of
+from swarm_agent.manager.predicates import accepts_tasks, is_live, is_running, mode_of, occupies_node
+from swarm_agent.manager.scheduler.pins import StoreLedger, owned
+from swarm_agent.manager.volumes.records import hostname
+from swarm_agent.model.extensions import schedule
+from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
+from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.runs import is_run
+from swarm_agent.model.words import counted, listed
+
+from .rehearsal import Rehearsal
+
+_ROOM = "add a host, or relax the service's constraints, reservations or limit of replicas for a node"
+
+
+def findings(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
+    if is_run(service):
+        return
+    name = service.spec.name
+    if any(run.node.id in image.holders for image in missing_images(run.after, service)):
+        remedy = "`swarmctl image copies` says why there is no second copy; or push it to a registry"
+        text = f"no registry and no other host has the image of {name}"
+        yield LossFinding("image", name, BAD, text, remedy, f"the image of {name}")
+    if not mode_of(service.spec).is_job:
+        yield from _tasks(run, service)
+    elif schedule(service.spec.labels) and may_run_on(service, run.node) and not _has_other_host(run, service):
+        yield LossFinding("service", name, BAD, f"no other host may run the scheduled job {name}", _ROOM, name)
+
+
+def _has_other_host(run: Rehearsal, service: Service) -> bool:
+    return any(accepts_tasks(node) and may_run_on(service, node) for node in run.after.all(Node))
+
+
+def survivors(run: Rehearsal, service: Service) -> tuple[int, int]:
+    """How many slots keep running on other hosts, and how many are only on the lost one."""
+    mode, tasks = mode_of(service.spec), list(filter(is_live, run.before.find(Task, service_id=service.id)))
+    kept = {slot_of(task, mode) for task in tasks if task.node_id != run.node.id and is_running(task)}
+    lost = {slot_of(task, mode) for task in tasks if task.node_id == run.node.id and occupies_node(task)}
+    return len(kept), len(lost - kept)
+
+
+def _tasks(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
+    (kept, lost), name = survivors(run, service), service.spec.name
+    if not lost:
+        return
+    new = run.replacements.get(service.id, [])
+    moved = [hostname(run.after, task.node_id) for task in new if is_running(task)]
+    left = kept + len(moved)
+    finding = partial(LossFinding, "service", name, tasks=left)
+    if len(moved) >= lost:
+        others = f"{counted(kept, 'keeps', 'keep')} running" if kept else "the service is down until then"
+        text = f"{name}: {counted(lost, 'task moves', 'tasks move')} to {listed(sorted(set(moved)))}; {others}"
+        yield finding(OK, text, "" if kept else "to avoid the gap, run replicas on two hosts")
+    elif kept and mode_of(service.spec).is_per_node:
+        yield finding(OK, f"{name} keeps running on {counted(kept, 'other host')}")
+    else:
+        why, remedy = _obstacle(run, service, next((task for task in new if not is_running(task)), None))
+        if left:
+            text = f"{name} runs {left} of {kept + lost} tasks: {why}"
+            yield finding(WARNING, text, remedy, f"{counted(kept + lost - left, 'task')} of {name}")
+        else:
+            yield finding(BAD, f"{name} stops: {why}", remedy, name)
+
+
+def _obstacle(run: Rehearsal, service: Service, task: Task | None) -> tuple[str, str]:
+    """Why a slot stays empty, and the remedy. `task`: its replacement."""
+    if not run.has_quorum:
+        return "without a quorum, no task is replaced", "run three managers"
+    if task is None:
+        if mode_of(service.spec).is_per_node:
+            return "it runs on no other host", _ROOM
+        return "its restart policy allows no replacement", "give it the restart policy `any` or `always`"
+    if volumes := [one.name for one in owned(StoreLedger(run.after), task) if one.node_id == run.node.id]:
+        remedy = (
+            "none is needed if the application replicates its data between its slots"
+            if is_replicated_by_slots(service)
+            else f"after the loss, run `swarmctl volume recover {run.host}`; only a replicated database needs no help"
+        )
+        return f"a task waits for the data of {listed(volumes)}", remedy
+    if not task.node_id:
+        return task.status.err, _ROOM
+    if task.status.err:
+        return f"its new task is {task.status.err}", "bring that service back first, or drop the dependency"
+    return "its image is gone", "see `swarmctl image copies`"

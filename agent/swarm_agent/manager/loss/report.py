@@ -47,7 +47,7 @@ def predict(
             break
     hosts.sort(key=lambda host: (_rank(host.findings[0])[:2], host.hostname))
     unchecked, worst = len(nodes) - len(hosts), hosts[0].severity if hosts else WARNING
-    summary = _summary(hosts, is_all=only is None and not unchecked)
+    summary = _summary(hosts, stack, is_all=only is None and not unchecked)
     if unchecked:
         summary, worst = (
             f"{summary}; {counted(unchecked, 'host was', 'hosts were')} not checked",
@@ -75,13 +75,13 @@ def _findings(
     yield from names.findings(run, addresses)
 
 
-def _summary(hosts: Sequence[HostLoss], *, is_all: bool) -> str:
+def _summary(hosts: Sequence[HostLoss], stack: str, *, is_all: bool) -> str:
     if not hosts:
         return "No host is up"
     first, *others = (host for host in hosts if host.severity == hosts[0].severity)
     if first.severity == OK:
         which = "any one host" if is_all else "any checked host" if others else first.hostname
-        return f"The cluster copes with the loss of {which}"
+        return f"{f'Stack {stack}' if stack else 'The cluster'} copes with the loss of {which}"
     costs = dict.fromkeys(one.cost for one in first.findings if one.severity == first.severity)
-    more = f"; {listed([host.hostname for host in others])} would be missed too" if others else ""
+    more = f"; {counted(len(others), 'other host has', 'other hosts have')} such findings too" if others else ""
     return f"Losing {first.hostname} would cost {listed(list(costs))}{more}"

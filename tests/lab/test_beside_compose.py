@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from tests.docs_commands import commands
 from tests.support import deploying, programs
 from tests.support.waiting import eventually
 
@@ -143,3 +144,22 @@ def test_machine(pair):
     pair.write("compose.yaml", IDLE + text % "volumes: ['/srv/pair/${COMPOSE_PROJECT_NAME}:/up']")
     assert "~ service machine_server (start again)" in pair.up()
     assert (pair.same("worker", "cat /up/file"), pair.same("server", "echo up")) == ("shared", "up")
+
+
+def test_shop(pair, lab, tmp_path):
+    """The commands of the page on moving from a Compose server. The manager's plain engine is the old server."""
+    text = "services: {app: {<<: *idle, volumes: ['data:/data', './uploads:/uploads']}}\nvolumes: {data: }"
+    pair.write("compose.yaml", IDLE + text)
+    pair.compose("up", "--detach")
+    look = "stat -c '%u %a' /data /data/a; cat /data/a /uploads/b"
+    fill = "echo row > /data/a; echo photo > /uploads/b; chown -R 70 /data; chmod 700 /data"
+    before = pair.compose("exec", "-T", "app", "sh", "-ec", f"{fill}; {look}")
+    plan, listing, *moving = (one.text for one in commands() if str(one.page).endswith("from-compose.md"))
+    mounts = pair.manager.exec(listing.replace("$(docker compose ps -aq)", pair.compose("ps", "-aq"))).lines
+    folders = dict(line.split()[1:] for line in mounts)
+    pair.compose("stop", "--timeout=0")
+    script = "\n".join([plan, *moving]).replace("@old", f"@{pair.manager.address}")
+    script = script.replace("/var/lib/docker/volumes/shop_data/_data", folders["/data"])
+    user = deploying.RemoteProject(pair.manager, pair.folder, deploying.laptop(lab, tmp_path, pair.manager))
+    user.type(script.replace("/srv/shop/uploads", folders["/uploads"]))
+    assert pair.inside("app", look) == [before]

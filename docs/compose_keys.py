@@ -16,34 +16,38 @@ HEAD = """\
 This page lists every key of the Compose Specification, and what [`swarm deploy`](deploy.md) does with it.
 `swarm_stack` does the same with `mode: compose`. `make reference` generates the page from the reader's table.
 
-A key that is *used* means what it means to Compose, unless a note says more. A key that is *not needed* is accepted
-without a warning. The keys below one that is not used share its fate. Keys that start with `x-` are yours.
+The keys below one that is not used share its fate. Keys that start with `x-` are yours.
 
 The last column marks the keys that have no effect in a stack file, which is how `swarm_stack` reads files by default.
 There, each of them gives a warning.
 """
+TITLES = {
+    Fate.REFUSED: "Refused",
+    Fate.IGNORED: "Ignored with a warning",
+    Fate.USED: "Used, with a difference",
+    Fate.NEEDLESS: "Not needed, and accepted without a warning",
+    None: "Used as in Compose",
+}
 
 
-def rows(shape: Shape, prefix: str = "", in_stacks: bool = True) -> Iterator[str]:
-    """One row for each key in a shape, and for the keys below it."""
+def keys(shape: Shape, prefix: str = "", in_stacks: bool = True) -> Iterator[tuple[str, Key, bool]]:
+    """Each key in a shape and below it, with its path and whether it has an effect in a stack file."""
     while isinstance(shape, (Items, Names)):
         shape = shape.item
     for name, key in shape.keys.items() if isinstance(shape, Fields) else ():
-        yield row(prefix + name, key, in_stacks)
+        yield prefix + name, key, in_stacks and key.in_stacks
         if key.fate is Fate.USED and not (isinstance(key.shape, Names) and key.shape.item is SERVICE):
-            yield from rows(key.shape, f"{prefix}{name}.", in_stacks and key.in_stacks)
-
-
-def row(path: str, key: Key, in_stacks: bool) -> str:
-    """One key."""
-    return f"| `{path}` | {key.fate.value} | {key.text} | {'' if in_stacks and key.in_stacks else 'no effect'} |\n"
+            yield from keys(key.shape, f"{prefix}{name}.", in_stacks and key.in_stacks)
 
 
 def page() -> str:
     """The whole page."""
-    header = "| Key | What happens | Note | In a stack file |\n| --- | --- | --- | --- |\n"
-    sections = {"Services": SERVICE, "The top level, networks, volumes, secrets and configs": FILE}
-    return HEAD + "".join(f"\n## {title}\n\n{header}{''.join(rows(shape))}" for title, shape in sections.items())
+    sections = dict.fromkeys(TITLES.values(), "| Key | In | Note | In a stack file |\n| --- | --- | --- | --- |\n")
+    for place, shape in {"a service": SERVICE, "the top level": FILE}.items():
+        for path, key, in_stacks in keys(shape):
+            title = TITLES[None if key.fate is Fate.USED and not key.text else key.fate]
+            sections[title] += f"| `{path}` | {place} | {key.text} | {'' if in_stacks else 'no effect'} |\n"
+    return HEAD + "".join(f"\n## {title}\n\n{table}" for title, table in sections.items())
 
 
 def main() -> int:

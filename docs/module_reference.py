@@ -17,11 +17,12 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 TARGET = ROOT / "docs" / "guide" / "modules.md"
-KINDS = {"module": "Modules", "inventory": "Inventory", "callback": "Callback", "filter": "Filters"}
+KINDS = {"module": "Modules", "inventory": "Inventory", "callback": "Callback"}
 HEAD = """# Modules and plugins of swarm.cluster
 
 Written by `docs/module_reference.py` from the modules' own documentation; do not edit it. `ansible-doc` shows the same
 on a terminal. Hosts need only Python. All modules support `--check` and `--diff`.
+The filters serve only the playbooks; `ansible-doc -t filter -l swarm.cluster` lists them.
 """
 
 
@@ -65,11 +66,6 @@ def option_rows(options: dict[str, Any], prefix: str = "") -> list[str]:
     return rows
 
 
-def returned_value(entry: dict[str, Any]) -> bool:
-    """True for filters, which return a value instead of keys."""
-    return "_value" in (entry.get("return") or {})
-
-
 def section(name: str, entry: dict[str, Any]) -> list[str]:
     """Return the section for one module or plugin."""
     doc, short = entry["doc"], name.removeprefix("swarm.cluster.")
@@ -78,10 +74,10 @@ def section(name: str, entry: dict[str, Any]) -> list[str]:
     if doc.get("options"):
         lines += ["", "| Option | Type | Meaning |", "| --- | --- | --- |", *option_rows(doc["options"])]
     examples = (entry.get("examples") or "").strip()
-    if examples and not returned_value(entry):
+    if examples:
         lines += ["", "```yaml", examples, "```"]
     returned = entry.get("return") or {}
-    if returned and not returned_value(entry):
+    if returned:
         parts = [f"`{key}` ({plain(value['description']).rstrip('.')})" for key, value in returned.items()]
         lines += ["", f"Returns {', '.join(parts)}."]
     return [*lines, ""]

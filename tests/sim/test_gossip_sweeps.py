@@ -1,6 +1,6 @@
 """Gossip in large clusters and under seeded random faults, with the real core and real packets.
 
-tests/bench/gossip_sizes.py runs the same scenarios with up to 5,000 nodes. GOSSIP_SEEDS sets the number of seeds. The
+tests/bench/gossip_sizes.py runs the same scenarios with up to 5,000 nodes. SEEDS sets the number of seeds. The
 last tests show that the world's checks can fail.
 """
 
@@ -16,7 +16,7 @@ from swarm_agent.gossip.types import State
 from tests.sim import gossip_scenarios as scenarios
 from tests.sim.gossip_world import EPOCH_BEHIND, World
 
-SEEDS = int(os.environ.get("GOSSIP_SEEDS", "20"))
+SEEDS = int(os.environ.get("GOSSIP_SEEDS") or os.environ.get("SEEDS", "20"))
 
 
 def test_two_hundred_quiet_nodes_learn_of_a_row_within_a_second_and_of_a_death_within_six() -> None:

@@ -49,8 +49,9 @@ Send = Callable[[ReceiverAddress, Letter | None], Awaitable[str]]
 class NotifyingManager(Protocol):
     store: Store
     node_id: str
-    liveness: Callable[[str], bool | None]
 
+    @property
+    def liveness(self) -> Callable[[str], bool | None]: ...
     @property
     def is_leader(self) -> bool: ...
     @property

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from swarm_agent.manager.loss.report import predict
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.image_copies import LOCAL, ImageRecord, key_of
-from swarm_agent.model.objects import NodeStatus
+from swarm_agent.model.objects import Cluster, FeatureLevel, NodeStatus
 from swarm_agent.model.routes import FloatingAddress, FloatingState
-from swarm_agent.model.specs import Mount, ResourceRequirements, Resources
+from swarm_agent.model.specs import Mount, ResourceRequirements, Resources, SwarmSpec
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 
@@ -22,7 +22,7 @@ A, B, C = (
 
 def report(*objects, names=None, **options):
     """A later object replaces one of the three managers."""
-    return predict([A, B, C, *objects], names or {}, kit.NOW, **options)
+    return predict([A, B, C, FeatureLevel(id=FeatureLevel.ID, level=4), *objects], names or {}, kit.NOW, **options)
 
 
 def lose_a(*objects, **options):
@@ -110,6 +110,16 @@ def test_a_name_is_judged_by_its_addresses(addresses, standby, text):
     names = {"x.test": [f"192.0.2.{number}" for number in addresses]}
     assert lose_a(*router(A, "holds"), *router(B, standby), names=names)["name"].startswith(text)
     assert lose_a(*router(A, "holds"), names=names)["name"] == "bad: x.test loses its only router"
+
+
+def test_no_move_is_promised_where_images_are_not_copied():
+    web, record = kit.running("web", "a"), ImageRecord(id=key_of("web:1"), origin=LOCAL, engines=["a", "c"])
+    drained = replace(C, spec=replace(C.spec, availability="drain"))
+    for cause in (
+        FeatureLevel(id=FeatureLevel.ID, level=3),
+        Cluster(id="c", spec=SwarmSpec(labels={"swarm.images": "off"})),
+    ):
+        assert report(*web, record, drained, cause).summary == "Losing a would cost perhaps service web"
 
 
 def test_the_line_of_a_stack_speaks_of_that_stack_alone():

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from swarm_agent.manager.images.holdings import missing_images
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.images.holdings import is_sharing, local_images, missing_images
 from swarm_agent.manager.orchestrator.slots import is_replicated_by_slots
 from swarm_agent.manager.orchestrator.tasks import may_run_on, slot_of
 from swarm_agent.manager.predicates import accepts_tasks, is_live, is_running, mode_of, occupies_node
 from swarm_agent.manager.scheduler.pins import StoreLedger, owned
 from swarm_agent.manager.volumes.records import hostname
 from swarm_agent.model.extensions import schedule
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.runs import is_run
@@ -30,10 +32,23 @@ def findings(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
         remedy = "`swarmctl image copies` says why there is no second copy; or push it to a registry"
         text = f"no registry and no other host has the image of {name}"
         yield LossFinding("image", name, BAD, text, remedy, f"the image of {name}")
+    elif remedy := _doubt_about_images(run, service):
+        text = f"the new host of {name} may not get its image, unless a registry has it"
+        yield LossFinding("image", name, WARNING, text, remedy, f"perhaps service {name}")
     if not mode_of(service.spec).is_job:
         yield from _tasks(run, service)
     elif schedule(service.spec.labels) and may_run_on(service, run.node) and not _has_other_host(run, service):
-        yield LossFinding("service", name, BAD, f"no other host may run the scheduled job {name}", _ROOM, name)
+        yield LossFinding("service", name, BAD, f"no other host may run the scheduled job {name}", _ROOM, f"job {name}")
+
+
+def _doubt_about_images(run: Rehearsal, service: Service) -> str:
+    """The remedy, if the service moves and the cluster cannot promise its images there."""
+    targets = {task.node_id for task in run.replacements.get(service.id, ()) if is_running(task)}
+    if targets and levels.current(run.before) < V0_6:
+        return f"upgrade all hosts; the cluster copies images from feature level {V0_6} on"
+    if not is_sharing(run.before) and any(targets - image.holders for image in local_images(run.before, service)):
+        return "run `swarmctl image sharing on`"
+    return ""
 
 
 def _has_other_host(run: Rehearsal, service: Service) -> bool:
@@ -68,7 +83,7 @@ def _tasks(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
             text = f"{name} runs {left} of {kept + lost} tasks: {why}"
             yield finding(WARNING, text, remedy, f"{counted(kept + lost - left, 'task')} of {name}")
         else:
-            yield finding(BAD, f"{name} stops: {why}", remedy, name)
+            yield finding(BAD, f"{name} stops: {why}", remedy, f"service {name}")
 
 
 def _obstacle(run: Rehearsal, service: Service, task: Task | None) -> tuple[str, str]:

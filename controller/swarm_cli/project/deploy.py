@@ -5,14 +5,16 @@ from __future__ import annotations
 import argparse
 import os
 import subprocess
+import sys
 import tempfile
 from dataclasses import dataclass, field
 from functools import partial
+from typing import IO
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT, BuildFailed
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import Status
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import shown
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.run import Deployment, recall_folders
@@ -121,18 +123,20 @@ class _Terminal:
         self.output.diff(folder_lines([entry for entry in plan.kept_folders if entry not in told]))
         self.plans.append(plan)
 
-    def build(self, digest: str, arguments: list[str]) -> None:
+    def build(self, digest: str, arguments: list[str]) -> str:
         recipe = self.desired.builds[digest]
         subject = shown(recipe["folder"]) if recipe["folder"] else recipe["tags"][0]
         self.output.heading(f"{'Sending' if recipe['folder'] else 'Building'} {subject}")
-        _build(subject, self.builds[digest], arguments, self.manager)
+        return _build(subject, self.builds[digest], arguments, self.manager)
 
     def progress(self, statuses: dict[str, Status]) -> None:
         self.output.progress(statuses)
 
 
-def _build(image: str, build: Build, arguments: list[str], manager: Manager) -> None:
-    """Run the docker CLI, which brings BuildKit, the user's logins and its own display of the progress."""
+def _build(image: str, build: Build, arguments: list[str], manager: Manager) -> str:
+    """Run the docker CLI, which brings BuildKit, the user's logins and its own display of the progress.
+
+    Returns its output, which names the images that the classic builder has left."""
     inherited = {name: value for name, value in os.environ.items() if name not in Endpoint.VARIABLES}
     environment = {**inherited, **build.environment, **BUILD_ENVIRONMENT}
     with tempfile.TemporaryFile() as archive:
@@ -143,8 +147,24 @@ def _build(image: str, build: Build, arguments: list[str], manager: Manager) -> 
             raise ClientError(f"cannot pack the files of {image}: {error}") from None
         archive.seek(0)
         try:
-            done = subprocess.run(["docker", *manager.docker_options(), *arguments], stdin=archive, env=environment)
+            code, printed = _relayed(["docker", *manager.docker_options(), *arguments], archive, environment)
         except FileNotFoundError:
             raise ClientError(f"building {image} needs the docker CLI on this machine; install it") from None
-    if done.returncode:
-        raise ClientError(f"the build of {image} failed; no service was changed")
+    if code:
+        raise BuildFailed(f"the build of {image} failed; no service was changed", printed)
+    return printed
+
+
+def _relayed(command: list[str], stdin: IO[bytes], environment: dict[str, str]) -> tuple[int, str]:
+    """Show a command's output, and return it with the exit code. BuildKit draws on standard error, which stays."""
+    printed = bytearray()
+    with subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, env=environment) as process:
+        assert process.stdout is not None
+        try:
+            while piece := os.read(process.stdout.fileno(), 65536):
+                printed += piece
+                sys.stdout.buffer.write(piece)
+                sys.stdout.buffer.flush()
+            return process.wait(), printed.decode(errors="replace")
+        finally:
+            process.kill()

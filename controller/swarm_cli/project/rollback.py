@@ -12,6 +12,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.checking 
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import is_available
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rollback import choose, plan_rollback
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.spares import await_spares
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import mounts_in
 from ansible_collections.swarm.cluster.plugins.module_utils.history import services_in
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
@@ -64,6 +65,7 @@ def rollback(session: Session, options: argparse.Namespace, output: Output) -> N
     output.confirm("Roll back?", options.yes or not plan.changes)
     with changing.recorded("succeeded", Commit=entry["Commit"], Restores=entry["Number"]):
         changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
+    output.warn(await_spares(stack.client, changing.state, options.timeout))
     output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
 
 

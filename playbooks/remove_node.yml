@@ -70,6 +70,15 @@
       failed_when: remove_images.rc not in (0, 2)  # agents before 0.6 lack the command
       when: remove_drained is not skipped
 
+    - name: Wait until other hosts keep the node's backups
+      ansible.builtin.command:
+        argv: ["{{ swarm_agent_home }}/current/bin/swarmctl", volume, handover, "{{ remove_name }}",
+               --wait, "{{ swarm_drain_timeout | int }}"]
+      register: remove_backups
+      changed_when: false
+      failed_when: remove_backups.rc not in (0, 2)
+      when: remove_drained is not skipped
+
     - name: Demote a manager
       swarm.cluster.swarm_node:
         name: "{{ remove_name }}"

@@ -272,7 +272,6 @@ async def test_an_image_is_not_cleaned_up_while_it_arrives(
         await source.stop()  # only the target cleans up
         monkeypatch.setattr("swarm_agent.images.cache.TTL", 0)
         monkeypatch.setattr("swarm_agent.images.sharing.CLEANUP_INTERVAL", 0.02)
-        monkeypatch.setattr("swarm_agent.images.sharing.CLEANUPS_PER_PRUNE", 1_000_000)
         await fetched(cluster, engine)
 
 

@@ -203,6 +203,16 @@ def test_builds_reach_hosts_with_either_image_store(
     assert int(second.exec(counter).out) - before < 10_000_000
     assert images_of(second, "stores") == images_of(first, "stores")
 
+    # A spare serves both stores after every engine has lost the image.
+    first.docker("service update --detach --constraint-add node.labels.nowhere==1 stores")
+    assert {it["State"] for it in first.exec("swarmctl image copies --json --wait 100", timeout=120).json} == {"safe"}
+    for host in lab:
+        eventually(lambda host=host: not task_containers(host, "stores"))
+        host.engine("container prune --force")
+        host.engine("rmi stores:3")
+    first.docker("service update --detach --constraint-rm node.labels.nowhere==1 stores")
+    eventually(lambda: len(running(first, "stores")) == 3, timeout=120)
+
     # A pulled image is pinned to its id too. When its only holder has removed it, the registry must supply it.
     with registry.private(lab.home):
         [archive] = tiny.build(lab.home, lab.home.load().image, ["redis:3.0.6"])

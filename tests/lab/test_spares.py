@@ -96,7 +96,8 @@ def test_a_prune_on_all_hosts_takes_nothing_that_is_needed(kiosk, lab):
 def test_a_full_disk_is_reported_and_avoided(kiosk, lab):
     first, [(name, _)] = kiosk.manager, keepers(kiosk.manager)
     host, rest = lab.host(name), tuple(sorted({it.name for it in lab} - {name}))
-    host.exec(f"mount -t tmpfs -o size=1m tmpfs {SPARES} && head -c 1048576 /dev/zero > {SPARES}/ballast", check=False)
+    as_agent = "nsenter --mount --target $(systemctl show --value -p MainPID swarm-agent)"
+    host.exec(f"{as_agent} sh -ec 'mount -t tmpfs -o size=1m tmpfs {SPARES}; fallocate -l 1M {SPARES}/ballast'")
     try:
         problem = f"a disk of {name} is almost out of space"
         eventually(lambda: problem in first.exec(PAGE).out, timeout=120)
@@ -105,7 +106,7 @@ def test_a_full_disk_is_reported_and_avoided(kiosk, lab):
         assert {task["node"] for task in running(first, "wide")} == set(rest)
         eventually(lambda: keepers(first) == {rest}, timeout=120)
     finally:
-        host.exec(f"umount --lazy {SPARES}")
+        host.exec(f"{as_agent} umount --lazy {SPARES}")
         first.docker("service rm wide", check=False)
 
 

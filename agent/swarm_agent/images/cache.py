@@ -94,9 +94,9 @@ class LayerCache:
         if entry is not None:
             entry.close("it could not get the image itself")
 
-    def evict_expired(self, seconds: float = TTL) -> None:
-        """Remove the entries that have not been used for this long."""
-        oldest = time.monotonic() - seconds
+    def evict_expired(self, seconds: float | None = None) -> None:
+        """Remove the entries that have not been used for this long, by default for `TTL`."""
+        oldest = time.monotonic() - (seconds or TTL)
         for image, entry in list(self._entries.items()):
             if entry.ready.is_set() and not entry.arriving and entry.used < oldest:
                 self.drop(image)

@@ -1,5 +1,6 @@
 """The leader's records of needed images: who keeps their spares, and what users are told."""
 
+import asyncio
 from types import SimpleNamespace
 
 import pytest
@@ -7,7 +8,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.spares import await_spares
 from msgspec import to_builtins
 from msgspec.structs import replace
+from rich.console import Console
 
+from swarm_agent.api import image_copies
+from swarm_agent.cli.client import CommandError
+from swarm_agent.cli.image import copies
 from swarm_agent.management.server.image_routes import ImageRoutes
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
@@ -235,3 +240,23 @@ async def test_only_keepers_and_hosts_of_tasks_get_a_ticket(world):
         await routes.offer("c", ImageRequest(reference=APP, spare=True))
     await world.create(Task(id="t", node_id="c", spec=spec(APP).task_template))
     assert [it.node_id for it in (await routes.offer("c", ImageRequest(reference=APP))).sources] == ["a", "b"]
+
+
+async def test_the_removal_of_the_only_holder_waits_for_a_copy(world):
+    def check():
+        found = to_builtins(safety.survey(world.store.view(), without="a"))
+        agent = SimpleNamespace(optional=lambda path: {"Cluster": 4}, json=lambda path: found)
+        copies(agent, Console(), as_json=False, without="a", wait=0)
+
+    await world.found("ab")
+    world.failing["b"] = ""
+    await world.settle()
+    removal = asyncio.create_task(image_copies.hand_over(SimpleNamespace(store=world.store, term="a")))
+    await world.settle()
+    assert not removal.done()
+    with pytest.raises(CommandError, match="which s_web needs: waiting for b"):
+        check()
+    world.failing.clear()
+    await world.settle()
+    await removal
+    check()

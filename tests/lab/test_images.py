@@ -195,6 +195,8 @@ def test_builds_reach_hosts_with_either_image_store(
     second, counter = lab.host("host2"), "cat /sys/class/net/eth0/statistics/rx_bytes"
     build(first, "stores:2", "large", megabytes=20)
     first.exec("swarmctl image push stores:2", timeout=120)
+    first.docker("service update --update-parallelism 0 --image stores:2 stores", timeout=120)
+    first.exec("swarmctl image copies --wait 100", timeout=120)  # the first spare needs all layers
     first.exec(
         "cd /tmp/build && printf 'FROM stores:2\\nCOPY Dockerfile /new' > Dockerfile && docker build -t stores:3 ."
     )

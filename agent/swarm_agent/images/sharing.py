@@ -185,6 +185,8 @@ class ImageSharing:
 
     async def make_spare(self, image: str, reference: str) -> None:
         """Store an image from this host's engine, or else from other hosts. Raises EngineError, OSError."""
+        async with self._locks.setdefault(image, asyncio.Lock()):
+            pass  # a task's download ends first, so that the image crosses the network once
         writer, own = SpareWriter(self.spares, image), ""
         try:
             if await find(self.engine, image) is not None:

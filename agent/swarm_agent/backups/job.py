@@ -295,6 +295,8 @@ async def _upload(part: Part, restic: Restic, snapshot: Snapshot, work: Path) ->
 async def _open(part: Part, restic: Restic) -> list[Snapshot]:
     """The backups in the part's repository, which is created if that is allowed."""
     try:
+        if part.mirroring is not None:  # cheap on this host's disk, and its copy is about to replace another
+            await restic.check()
         return await restic.snapshots()
     except NoRepository as error:
         if not part.job.may_create:

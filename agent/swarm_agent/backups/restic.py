@@ -101,6 +101,10 @@ class Restic:
         rules = [f"--keep-{period}={count}" for period, count in keep.items()]
         await self._run("forget", "--quiet", "--prune", "--tag", f"series={series}", "--group-by", "", *rules)
 
+    async def check(self) -> None:
+        """Make sure that no file is missing. A backup would not store again what the index claims to have."""
+        await self._run("check", "--quiet", "--no-lock", "--with-cache")
+
     async def drop_unfinished(self) -> None:
         """Delete what an interrupted backup has written. That needs no room."""
         await self._unlock()

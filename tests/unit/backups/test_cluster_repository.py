@@ -90,6 +90,7 @@ async def test_a_recovery_leaves_two_copies(cluster, bench, onto):
     assert_safe(cluster, snapshot)
 
 
+@pytest.mark.parametrize("cluster", ["bookworm", "trixie"], indirect=True)
 async def test_a_keeper_may_reboot_and_is_replaced_if_it_stays_away(cluster, bench):
     first = await cluster.back_up("one")
     owner, keeper, third = cluster.roles()
@@ -172,6 +173,29 @@ async def test_a_damaged_file_is_not_taken_for_a_copy(cluster, bench):
     await cluster.settle()
     assert f"{pack.name} is damaged" in bench.health().problem
     assert cluster.survivor(owner) is None
+
+
+@pytest.mark.parametrize("cluster", ["bookworm", "trixie"], indirect=True)
+async def test_the_leftovers_of_an_interrupted_backup_do_no_harm(cluster):
+    await cluster.back_up()
+    for host in cluster.holders():
+        for path in (*host.repository.glob("index/*"), *host.repository.glob("snapshots/*")):
+            path.unlink()
+        pack = next(host.repository.glob("data/*/*"))
+        pack.with_name(f"{pack.name}-tmp-1").write_text("half")
+    await cluster.back_up("again")
+    assert plain_restic(cluster.roles()[1], "dump", "latest", "/data/file") == "again"
+
+
+async def test_a_backup_that_rests_on_a_lost_file_fails(cluster):
+    await cluster.back_up()
+    owner, keeper, _ = cluster.roles()
+    await keeper.lose()
+    min(owner.repository.glob("data/*/*"), key=lambda it: it.stat().st_size).unlink()  # restic would not store it again
+    assert "restic check failed" in (await cluster.job("backups")).error
+    await keeper.start()
+    await cluster.settle()
+    assert_safe(cluster, await cluster.back_up())
 
 
 async def test_a_repository_is_only_begun_again_on_request_and_the_old_one_stays(cluster, bench):

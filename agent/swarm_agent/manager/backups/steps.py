@@ -184,7 +184,7 @@ def _text(text: str) -> str:
 
 def _checked(snapshot: Snapshot) -> Snapshot | None:
     """A host's snapshot as it may be stored, or None."""
-    numbers = all(0 <= number < 2**63 for number in (snapshot.size, snapshot.generation))
+    numbers = all(0 <= number < 2**62 for number in (snapshot.size, snapshot.generation))
     if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
         return None
     try:

@@ -11,6 +11,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.orchestrator.tasks import replicas_of
 from swarm_agent.manager.predicates import is_live, node_is_lost, occupies_node
 from swarm_agent.manager.scheduler.pins import StoreLedger
+from swarm_agent.model.backups import BackupState
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_5
@@ -132,8 +133,10 @@ def active_tasks(view: Reader, names: Iterable[str]) -> list[Task]:
 
 
 def with_new_data(tx: Tx, volume: Volume, node_id: str, origin: DataOrigin, copy_id: str = "") -> Volume:
-    """The record with its next generation. That is above those of all markers, which a restored store may not know."""
+    """The record with its next generation. It is above all markers and backups, which a restored store may lack."""
     seen = [it.marker.generation for it in found_anywhere(tx, volume.name).values() if it.marker is not None]
+    if (backups := tx.get(BackupState, volume.id)) is not None:
+        seen += [it.generation for it in backups.snapshots if it.series == backups.series]
     generation = max([volume.generation, *seen]) + 1
     return replace(
         volume,

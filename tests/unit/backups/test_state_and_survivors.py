@@ -1,0 +1,109 @@
+"""The leader's side of state backups, and what it says of a host's loss. The tests play the hosts."""
+
+import base64
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.images.references import image_reference
+from swarm_agent.manager.backups import jobs, survivors
+from swarm_agent.manager.control import levels
+from swarm_agent.model.backups import STATE
+from swarm_agent.model.image_copies import LOCAL, ImageRecord, key_of
+from swarm_agent.model.objects import ManagerStatus, Node
+from swarm_agent.model.volumes import DataOrigin, Volume, VolumeState
+from swarm_agent.overview.volumes import VolumeRows
+from tests.unit.backups.bench import HOUR, MINUTE, V1
+
+
+async def secret(bench, name, data):
+    await bench.call("POST", "/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
+
+
+@pytest.fixture
+async def current(bench):
+    """Level 4, with host2 and host3 as managers."""
+    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
+    await secret(bench, "key", b"long enough")
+    for host in ("host2", "host3"):
+        await bench.change(Node, host, manager_status=ManagerStatus())
+    bench.snapshots[STATE] = []
+    return bench
+
+
+async def test_older_agents_are_named(bench):
+    for refusal in (await bench.service("db", repository="cluster", status=400), await bench.plan_state(400)):
+        assert "upgrade the agent on host1, host2, host3" in refusal
+
+
+@pytest.mark.parametrize(
+    ("labels", "error"),
+    [
+        ({"password": "password"}, "at least 8 bytes"),
+        ({"password": "absent"}, "does not exist"),
+        ({"command": "true"}, "no effect on state backups"),
+        ({"keys": "key"}, "no effect with a folder or the cluster"),
+        ({"repository": "cluster/state"}, "an absolute folder or cluster"),
+        ({"schedule": "often"}, "swarm.backup.schedule"),
+    ],
+)
+async def test_a_bad_plan_is_refused(current, labels, error):
+    assert error in await current.plan_state(400, **labels)
+    assert current.state(STATE) is None
+
+
+async def test_only_managers_get_the_password_and_a_failure_is_a_problem(current):
+    await current.plan_state(repository="/mnt/shared", schedule="@hourly")
+    assert "in use by the state backups" in await current.call("DELETE", "/secrets/key", status=400)
+    assert "name no node" in await current.call("POST", f"{V1}/volumes/{STATE}/backups/refresh", {"Node": "host1"}, 400)
+    assert "not found" in await current.restore(STATE, 404, To="stolen", Node="host1")
+    await current.wait(HOUR)
+    await current.finish("host2", error="the disk is full")
+    rows = VolumeRows()
+    rows.refresh(current.store.view(), [], [], current.now)
+    assert ["the disk is full" in it.reason for it in rows.problems() if it.id == STATE] == [True]
+    await current.power("host2", "down")
+    current.new_leader()
+    await current.wait(6 * MINUTE)
+    assert current.orders("host1") == []
+    await current.finish("host3")
+    assert survivors.state_backup(current.store.view(), "host3").series == "cluster"
+    await current.call("POST", f"{V1}/state-backups")
+    await current.call("DELETE", "/secrets/key")
+    assert survivors.state_backup(current.store.view(), "host3") is None
+
+
+@pytest.mark.parametrize(
+    ("backup", "on_host", "survives"),
+    [({}, True, False), ({}, False, True), ({"repository": "s3:example.test/bucket", "keys": "s3"}, False, True)],
+)
+async def test_only_a_folder_on_the_own_disk_is_lost_with_its_host(current, backup, on_host, survives):
+    await secret(current, "s3", b"AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b")
+    await current.service("db", **backup)
+    await current.call("POST", f"{V1}/volumes/db/backups")
+    await current.finish(on_host=on_host)
+    assert bool(survivors.volume_backup(current.store.view(), "db", "host1")) == survives
+    assert survivors.volume_backup(current.store.view(), "db", "host2") == current.state().last
+
+
+async def test_a_recovery_names_an_image_that_was_only_on_the_lost_host(current):
+    await current.backed_up("db")
+    image = ImageRecord(id=key_of(image_reference("x")), reference="x", origin=LOCAL, spares=["host1"])
+    await current.store.update(lambda tx: tx.create(image))
+    await current.power("host1", "down")
+    db, wal = await current.call("GET", f"{V1}/recovery/host1")
+    assert "service app cannot start" in db["MissingImages"][0] and "MissingImages" not in wal
+
+
+async def test_new_backups_outrank_those_that_a_restored_state_had_not_seen(current):
+    await current.backed_up("db")
+    current.snapshots["db"].insert(0, replace(current.state().last, id="f" * 64, generation=5))
+    await current.call("POST", f"{V1}/volumes/db/backups/refresh")
+    await current.finish()
+    await current.restore(ReplaceGeneration=1)
+    await current.finish()
+    await current.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)
+    await current.wait(HOUR)
+    await current.call("POST", f"{V1}/volumes/db/backups")
+    await current.finish()
+    assert jobs.newest(current.state()) == current.state().last

@@ -23,6 +23,7 @@ log = logging.getLogger(__name__)
 
 SHARE, MOST = 0.05, 10 * 10**9  # the cache may take this share of the disk, and this many bytes
 TIMEOUT = 900.0  # seconds; engine 20.10 measures all volumes to list the cache
+RELEASE = 30.0  # seconds; BuildKit notes a use when it releases the record, which may be after the build has ended
 AT_ONCE = 200  # ids in one request
 
 Period = tuple[float, float]
@@ -45,9 +46,13 @@ class _EngineUsage(msgspec.Struct, frozen=True, rename="pascal"):
     build_cache: list[CacheRecord] | None = None
 
 
+def _during(builds: Collection[Period], at: float, slack: float = 0.0) -> bool:
+    return any(start <= at <= end + slack for start, end in builds)
+
+
 def surplus(records: Collection[CacheRecord], builds: Collection[Period], room: float, oldest: float) -> Iterator[str]:
     """The ids of the cluster's records that were last used before `oldest`, or do not fit beside newer ones."""
-    ours = [it for it in records if all(any(start <= at <= end for start, end in builds) for at in it.times)]
+    ours = [it for it in records if _during(builds, it.times[0]) and _during(builds, it.times[1], RELEASE)]
     for record in sorted(ours, key=lambda it: -it.times[1]):
         room -= record.size
         if not record.in_use and (room <= 0 or record.times[1] < oldest):
@@ -78,7 +83,7 @@ class BuildCache:
             filters = json.dumps({"id": [f"^({'|'.join(ids[start : start + AT_ONCE])})$"]})
             await self._engine.ask("POST", "/build/prune", {"all": "1", "filters": filters}, timeout=TIMEOUT)
         times = [at for record in records for at in record.times]
-        if spent := {(start, end) for start, end in builds if not any(start <= at <= end for at in times)}:
+        if spent := {build for build in builds if not any(_during([build], at, RELEASE) for at in times)}:
             self.builds -= spent
             self._save()
 

@@ -1,8 +1,11 @@
 """When a disk is short, and what follows for placement, the page and the clean-up."""
 
+from datetime import UTC, datetime
+
 import pytest
 
 from swarm_agent.images.arrivals import BUILT, PULLED, RECEIVED, Arrival
+from swarm_agent.images.build_cache import CacheRecord, surplus
 from swarm_agent.images.cleanup import Retention, is_due
 from swarm_agent.manager.dispatcher import reported
 from swarm_agent.model.disks import INODES, SPACE, DiskRoom, shortages
@@ -71,3 +74,19 @@ async def test_the_page_shows_a_checked_report():
 def test_when_an_unused_image_goes(way, served, newer, rules, age, due):
     old = Arrival("", "app:1", 0, way=way, served=served)
     assert is_due(old, {"1": old, "2": Arrival("", newer, 1, way=way, came=1)}, rules, age) == due
+
+
+@pytest.mark.parametrize(
+    ("created", "used", "room", "goes"),
+    [
+        (110, 120, 0, True),
+        (110, 120, 9, False),
+        (110, 201, 0, True),  # released after the build's end
+        (110, 900, 0, False),  # the owner has used it since
+        (90, 120, 0, False),
+        (201, 202, 0, False),
+    ],
+)
+def test_which_build_cache_goes(created, used, room, goes):
+    record = CacheRecord("r", datetime.fromtimestamp(created, UTC), datetime.fromtimestamp(used, UTC), size=5)
+    assert bool(list(surplus([record], [(100, 200)], room, 0))) == goes

@@ -53,16 +53,17 @@ def violations(requests, excuses, stored):
 class Site(http.client.HTTPSConnection):
     """A connection to the site at one host. It verifies the certificate."""
 
-    def __init__(self, host, root):
+    def __init__(self, host, root, timeout=30):
         self._address, self._tls = host.address, ssl.create_default_context(cadata=root)
-        super().__init__(SITE, timeout=30, context=self._tls)
+        super().__init__(SITE, timeout=timeout, context=self._tls)
 
     def connect(self):
-        self.sock = self._tls.wrap_socket(socket.create_connection((self._address, 443), 10), server_hostname=SITE)
+        plain = socket.create_connection((self._address, 443), min(self.timeout, 10))
+        self.sock = self._tls.wrap_socket(plain, server_hostname=SITE)
         self.sock.settimeout(self.timeout)
 
-    def ask(self, method, body=None):
-        self.request(method, "/", body)
+    def ask(self, method, body=None, path="/"):
+        self.request(method, path, body)
         response = self.getresponse()
         return response.status, response.read().decode()
 
@@ -70,10 +71,10 @@ class Site(http.client.HTTPSConnection):
 class Writers:
     """One client for each host, while the block runs. A client keeps its connection and never repeats a request."""
 
-    def __init__(self, hosts, root):
-        self.requests = []
+    def __init__(self, hosts, root, timeout=30, send=None):
+        self.requests, self._send = [], send or post
         self._over = threading.Event()
-        self._threads = [threading.Thread(target=self._write, args=(host, root)) for host in hosts]
+        self._threads = [threading.Thread(target=self._write, args=(host, root, timeout)) for host in hosts]
 
     def __enter__(self):
         for thread in self._threads:
@@ -90,11 +91,15 @@ class Writers:
         hosts = {request.host for request in self.requests if request.begun > moment and request.outcome == SAVED}
         return len(hosts) == len(self._threads)
 
-    def _write(self, host, root):
-        site = Site(host, root)
+    def saved_in_a_row(self, count, moment):
+        """Whether the last requests all began after this moment, and were saved."""
+        return sum(it.begun > moment and it.outcome == SAVED for it in self.requests[-count:]) == count
+
+    def _write(self, host, root, timeout):
+        site = Site(host, root, timeout)
         for number in itertools.count(1):
             record, begun = f"record {number} of {host.name}", time.time()
-            outcome, detail = post(site, record)
+            outcome, detail = self._send(site, record)
             self.requests.append(Request(record, host.name, begun, time.time(), outcome, detail))
             over = self._over.wait(PAUSE)
             if over or outcome in (NO_ANSWER, WRONG) or number % REQUESTS_PER_CONNECTION == 0:

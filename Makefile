@@ -228,8 +228,9 @@ bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrad
 	$(BIN)/python -m tests.bench.playbooks
 
 bench-outage: export LAB_NAME = outage
-bench-outage: hosts ## for each kind of fault, the longest gap between two good answers and the failed requests (ROUNDS=3)
-	$(BIN)/python -m tests.bench.outage --rounds $(ROUNDS)
+bench-outage: hosts ## growth over 100 deployments, and the gap that each fault causes (ROUNDS=3; PART=deployments, tutorial or failover)
+	$(if $(filter-out deployments,$(PART)),,$(BIN)/python -m tests.bench.deployments)
+	$(if $(filter deployments,$(PART)),tests/lab/lab down,$(BIN)/python -m tests.bench.outage --rounds $(ROUNDS) $(if $(PART),--part $(PART)))
 
 bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
 	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)

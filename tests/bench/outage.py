@@ -7,6 +7,7 @@ import tempfile
 import time
 from contextlib import redirect_stdout
 
+from tests.bench import failover
 from tests.support import story
 from tests.support.labkit import ROOT, Lab, run
 from tests.support.records import SAVED, longest_gap
@@ -22,25 +23,34 @@ def measure(faults, fault):
     return longest_gap(history, begun, ended), sum(request.outcome != SAVED for request in during), len(during)
 
 
+def tutorial(lab, home, rounds):
+    """Yield the lines of the table for the tutorial's application."""
+    yield "| Fault | Longest gap, s | Failed requests | Requests |"
+    yield "| --- | ---: | ---: | ---: |"
+    with story.deployed(lab, home) as reader, story.under_load(lab, reader, random.Random(story.seed())) as faults:
+        for fault in [*faults.single, *faults.double]:
+            gaps, failed, sent = zip(*(measure(faults, fault) for _ in range(rounds)), strict=True)
+            yield f"| `{fault.__name__}` | {max(gaps):.1f} | {sum(failed)} | {sum(sent)} |"
+
+
+PARTS = {"tutorial": tutorial, "failover": failover.table}
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    rounds, lab, rows = parser.parse_args().rounds, Lab.up(3), []
+    parser.add_argument("--part", choices=PARTS, help="only this table")
+    options, lab, lines = parser.parse_args(), Lab.up(3), []
     try:
-        with (
-            redirect_stdout(sys.stderr),
-            tempfile.TemporaryDirectory() as home,
-            story.deployed(lab, home) as reader,
-            story.under_load(lab, reader, random.Random(story.seed())) as faults,
-        ):
-            for fault in [*faults.single, *faults.double]:
-                gaps, failed, sent = zip(*(measure(faults, fault) for _ in range(rounds)), strict=True)
-                rows.append(f"| `{fault.__name__}` | {max(gaps):.1f} | {sum(failed)} | {sum(sent)} |")
-                print(rows[-1], flush=True)
+        for part in [options.part] if options.part else PARTS:
+            lines.append("")
+            with redirect_stdout(sys.stderr), tempfile.TemporaryDirectory() as home:
+                for line in PARTS[part](lab, home, options.rounds):
+                    lines.append(line)
+                    print(line, flush=True)
     finally:
         run([str(ROOT / "tests" / "lab" / "lab"), "down"], timeout=300)
-    print(f"Seed {story.seed()}, {rounds} rounds\n")
-    print("| Fault | Longest gap, s | Failed requests | Requests |", "| --- | ---: | ---: | ---: |", *rows, sep="\n")
+    print(f"Seed {story.seed()}, {options.rounds} rounds", *lines, sep="\n")
 
 
 if __name__ == "__main__":

@@ -9,7 +9,8 @@ from swarm_agent.manager.control import services
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Service
-from swarm_agent.model.specs import Placement, UpdateConfig
+from swarm_agent.model.specs import Placement, Replicated, ServiceMode, UpdateConfig
+from swarm_agent.model.states import TaskState
 from tests.support.waiting import until
 
 from .volume_world import simulate, spec_of
@@ -175,3 +176,46 @@ async def test_a_move_gives_up_if_another_slot_fails_during_its_copy(world, db, 
     await world.set_node(first, availability="active")
     await world.until(lambda: db.hosts == {first.name, "spare0", third.name})
     assert db.fewest == 2
+
+
+def break_version(host, version):
+    """From now on, the tasks fail on this host while their service has had so many restarts."""
+    report = host._set
+
+    def fail(task, state, error=""):
+        fails = state is TaskState.RUNNING and task.spec.force_update == version
+        return report(task, TaskState.FAILED if fails else state, error)
+
+    host._set = fail
+
+
+@pytest.mark.parametrize("broken", [1, 2])
+def test_an_update_repairs_the_slots_that_are_down_first(broken):
+    async def scenario(world):
+        db = Database(world)
+        for host in (await db.start(0))[-broken:]:
+            break_version(host, 0)
+            host.kill_containers()
+        await world.wait(10)
+        await db.change(restart=True)
+        await world.until(lambda: db.status is not None and db.status.state == "completed")
+        assert (db.fewest, len(db.hosts)) == (3 - broken, 3)
+
+    simulate(scenario)
+
+
+@with_spare_hosts(0)
+async def test_a_rollback_repairs_the_slot_that_its_update_broke(world, db, first, second, third):
+    break_version(third, 1)
+    await db.change(restart=True, update_config=UpdateConfig(parallelism=1, failure_action="rollback"))
+    await world.until(lambda: db.status is not None and db.status.state == "rollback_completed")
+    assert (db.fewest, len(db.hosts)) == (2, 3)
+
+
+@with_spare_hosts(0)
+async def test_a_slot_that_fits_nowhere_is_named_as_the_reason(world, db, first, second, third):
+    await db.change(restart=True, mode=ServiceMode(replicated=Replicated(replicas=4)))
+    await world.set_node(first, availability="drain")
+    await world.wait(30)
+    assert "slot 4 of service db is down" in db.status.message
+    assert "slot 4 of service db is down" in world.info("d1").problem

@@ -1,0 +1,138 @@
+"""A host is lost for good, and all that remains are the backups that the other hosts keep."""
+
+import re
+from contextlib import closing
+
+import pytest
+import yaml
+
+from tests.support import clusterkit, story
+from tests.support.clusterkit import task_containers
+from tests.support.faults import WAIT, is_whole
+from tests.support.playbooks import play
+from tests.support.records import Site
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+
+HOME = "/var/lib/docker/swarm-volumes"
+PASSWORD = "password-of-the-lab\n"
+LABELS = [f"--label=swarm.{it}" for it in ("volumes=managed", "backup.repository=cluster", "backup.password=password")]
+
+
+def ctl(host, command, **options):
+    return host.exec(f"swarmctl {command} </dev/null", timeout=400, **options)
+
+
+def states(manager):
+    return {node["Hostname"]: node["Status"] for node in clusterkit.nodes(manager)}
+
+
+def keepers(manager, command):
+    return {copy["Hostname"] for copy in ctl(manager, f"{command} --json").json["Copies"]}
+
+
+def test_one_command_brings_the_example_back_after_its_builder_and_database_host_is_lost(lab, tmp_path):
+    first, second, _ = lab
+    with story.deployed(lab, tmp_path) as reader:
+        assert first.engine("images --quiet swarm-build/notes").out, "host1 is not the builder"
+        first.docker("node promote host2 host3")
+        eventually(lambda: is_whole(first), WAIT)
+        reader.type("swarm volume move notes_data host1")
+        reader.type("swarm volume backup notes_data")
+        root = ctl(first, "route ca").out
+        first.kill()
+        eventually(lambda: states(second)["host1"] == "Down", WAIT)
+        assert "notes_data: recovered on host" in ctl(second, "volume recover host1 --yes").out
+
+        def notes():
+            with closing(Site(second, root)) as site:
+                return site.ask("GET")[1]
+
+        eventually(lambda: "- buy milk" in notes(), WAIT)
+        eventually(lambda: keepers(second, "volume backups notes_data") >= {"host2", "host3"})
+
+
+@pytest.fixture
+def first(lab):
+    """The only manager, with autolock, state backups and the volume `lostdata`."""
+    first, inventory = clusterkit.cluster(clusterkit.with_agents(lab)), lab.home.inventory.read_text()
+    try:
+        first.docker("swarm update --autolock")
+        first.docker("secret create password -", stdin=PASSWORD)
+        first.docker("node update --label-add data=yes host1")
+        options = ["--constraint=node.labels.data==yes", "--mount=src=lostdata,dst=/data", *LABELS]
+        clusterkit.create(first, "db", *options)
+        clusterkit.create(first, "web", "--constraint=node.hostname==host3")
+        ctl(first, "state set --repository cluster --password password")
+        first.engine("exec", *task_containers(first, "db"), "sh", "-c", "echo rows > /data/file")
+        ctl(first, "volume backup lostdata")  # the state backup does not know of this one
+        yield first
+    finally:
+        lab.home.inventory.write_text(inventory)
+        lab.restore()
+        for host in lab:
+            eventually(lambda host=host: host.docker("info", check=False).code == 0)
+        clusterkit.outside(lab)
+        for host in lab:
+            host.exec(f"docker volume rm --force lostdata; rm -rf {HOME}/*")
+
+
+def restore(tmp_path, *options):
+    (tmp_path / "key").write_text(PASSWORD)
+    given = f"swarm_backup_repository=cluster swarm_backup_key_file={tmp_path}/key"
+    told = play("playbooks/restore.yml", "-e", given, *options).stdout
+    assert re.search(r"State backup \w{8} is \d+ \w+ old", told) and PASSWORD.strip() not in told
+    return told
+
+
+def rows(host):
+    return [host.engine("exec", it, "cat", "/data/file").out for it in task_containers(host, "db")]
+
+
+def test_a_new_machine_replaces_the_only_manager_and_a_keeper_is_removed(lab, first, tmp_path):
+    unlock_key, web = first.docker("swarm unlock-key -q").out, task_containers(lab.host("host3"), "web")
+    first.exec("systemctl stop swarm-agent; docker ps -aq | xargs -r docker rm -f; docker volume rm lostdata")
+    first.exec(f"rm -rf {HOME} /var/lib/swarm-agent/*")
+    first.kill()
+    first.start()
+    eventually(lambda: "Swarm: inactive" in first.docker("info").out)
+
+    restore(tmp_path)
+    eventually(lambda: list(states(first).values()) == ["Ready"] * 3, WAIT)
+    assert task_containers(lab.host("host3"), "web") == web
+    assert rows(first) == []
+    ctl(first, "volume restore lostdata --yes")
+    eventually(lambda: rows(first) == ["rows"], WAIT)
+
+    first.exec("systemctl restart swarm-agent")
+    eventually(lambda: "Swarm: locked" in first.docker("info").out)
+    first.docker("swarm unlock", stdin=unlock_key)
+    eventually(lambda: list(states(first).values()) == ["Ready"] * 3, WAIT)
+    ctl(first, "state backup")
+    assert len(ctl(first, "state backups --json").json["Snapshots"]) >= 2
+
+    first.docker("service rm web")
+    (keeper,) = keepers(first, "volume backups lostdata") - {"host1"}
+    play("playbooks/remove_node.yml", "-e", f"swarm_node={keeper}")
+    assert keepers(first, "volume backups lostdata") == keepers(first, "state backups") == lab.hosts.keys() - {keeper}
+
+
+def test_a_worker_replaces_the_only_manager_and_a_recovery_names_a_lost_image(lab, first, tmp_path):
+    second = lab.host("host2")
+    first.kill()
+    second.docker("swarm leave --force", timeout=120)
+    assert "host1 may keep a newer backup" in restore(tmp_path, "-e", "swarm_restore_host=host2")
+    inventory = yaml.safe_load(lab.home.inventory.read_text())
+    groups = inventory["all"]["children"]
+    groups["managers"]["hosts"] = {"host2": groups["workers"]["hosts"].pop("host2")}
+    lab.home.inventory.write_text(yaml.safe_dump(inventory))
+    play("site.yml")
+    eventually(lambda: states(second) == {"host1": "Down", "host2": "Ready", "host3": "Ready"}, WAIT)
+
+    second.docker("node update --label-add data=yes host2")
+    second.docker("service update --detach --no-resolve-image --image 127.0.0.1:1/gone db")
+    failed = ctl(second, "volume recover host1 --yes", check=False)
+    assert failed.code == 1 and "lostdata: recovered on host2" in failed.out and "/gone" in failed.err, failed
+    second.docker("service update --detach --no-resolve-image --image alpine db")
+    eventually(lambda: rows(second) == ["rows"], WAIT)

@@ -300,6 +300,8 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     assert (tmp_path / "state").read_bytes().startswith(b"the state at")
     with pytest.raises(BackupError, match="wrong password"):
         await fetch(password=b"another one")
+    folder = [str(cluster.hosts[worker].repository.parent)]
+    assert await asyncio.to_thread(state_files.fetch, folder, b"long enough", b"", "", tmp_path / "x") == await fetch()
     await bench.change(BackupState, STATE, series="another")
     await cluster.settle(3600, STATE)
     assert state_files.pack(tmp_path / worker, packs[1])

@@ -28,6 +28,9 @@ class Script:
             raise answer
         return encode(answer)
 
+    def optional(self, path):
+        return self.answers.pop(0)
+
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
@@ -55,8 +58,9 @@ def test_a_move_that_fails_is_an_error():
 
 
 def test_rm_waits_until_the_record_has_gone():
-    said = run("rm db", {}, replace(READY, state="removing"), CommandError("managed volume db not found", 404))
-    assert said == "volume db is deleted"
+    backups = {"Copies": [{"Hostname": "host2", "Path": "/kept/db", "Size": 5}]}
+    said = run("rm db", backups, {}, replace(READY, state="removing"), CommandError("managed volume db not found", 404))
+    assert said == "volume db is deleted its backups stay in host2:/kept/db (5 B)"
 
 
 def test_ls_and_inspect_show_problems_and_copies():

@@ -15,8 +15,11 @@ from contextlib import closing
 import pytest
 
 from tests.support import story
+from tests.support.clusterkit import nodes
+from tests.support.faults import WAIT
 from tests.support.records import SAVED, Site, violations
-from tests.support.tutorial import AFTER_DEPLOY
+from tests.support.tutorial import AFTER_DEPLOY, PAGE
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab  # overloaded hosts can lose requests, so run no other lab beside it
 
@@ -36,9 +39,11 @@ def owner(lab):
 
 @pytest.mark.timeout(1800)
 def test_the_tutorial_works_as_written(lab, reader):
-    before = owner(lab)
-    reader.follow(AFTER_DEPLOY)
-    assert owner(lab) != before
+    for heading in AFTER_DEPLOY:
+        before = owner(lab)
+        reader.follow(PAGE[heading])
+        assert heading != "Move the database" or owner(lab) != before
+        eventually(lambda: [node["Status"] for node in nodes(lab.host("host1"))] == ["Ready"] * 3, WAIT)
     assert "a mistake" not in reader.type("notes")
     print(f"the tutorial's commands took {reader.seconds:.0f} s")
 

@@ -4,7 +4,7 @@ from tests.support.labkit import ROOT
 from tests.support.reader import sections
 
 PAGE = sections(ROOT / "docs" / "guide" / "tutorial.md")
-AFTER_DEPLOY = [step for steps in list(PAGE.values())[list(PAGE).index("Deploy") + 1 :] for step in steps]
+AFTER_DEPLOY = [heading for heading in list(PAGE)[list(PAGE).index("Deploy") + 1 :] if PAGE[heading]]
 
 
 def start_over(lab):

@@ -3,12 +3,19 @@
 import http.client
 import time
 from datetime import datetime
-from functools import partial
 from pathlib import Path
 from statistics import median
 
 from tests.support import failover
+from tests.support.faults import WAIT
 from tests.support.records import NO_ANSWER, SAVED, Writers, longest_gap
+from tests.support.waiting import eventually
+
+FAULTS = {
+    "power loss": lambda lab, host: host.kill(),
+    "cut off": lambda lab, host: lab.cut(host.name),
+    "drain": lambda lab, host: host.docker(f"node update --availability drain {host.name}"),
+}
 
 
 def read(site, _record):
@@ -25,14 +32,16 @@ def measure(notes, fault):
     notes.give_address_to(host)
     with Writers([notes.entrance], notes.root, timeout=1, send=read) as reader:
         notes.writes()
-        (host.kill if fault == "power loss" else partial(notes.lab.cut, host.name))()
+        FAULTS[fault](notes.lab, host)
         begun = time.time()
-        notes.wait_until_down(host)
+        others = notes.others(host)
+        eventually(lambda: any(notes.patroni(it, "/patroni")["role"] == "primary" for it in others), WAIT, every=2)
         ended = notes.writes()
     notes.lab.restore()
+    others[0].docker(f"node update --availability active {host.name}")
     notes.settle()
     promoted = datetime.fromisoformat(notes.patroni(host, "/history")[-1][3]).timestamp()
-    # The fault began before its command returned: with the last write that the old primary saved.
+    # The failover begins with the last write that the old primary saved.
     lost = max(it.ended for it in notes.writers.requests if it.outcome == SAVED and it.ended < promoted)
     site, writes = (longest_gap(client.requests, begun, ended) for client in (reader, notes.writers))
     return site, promoted - lost, writes, writes - (promoted - lost)
@@ -43,7 +52,7 @@ def table(lab, home, rounds):
     yield "| Fault | Stateless site, s | Patroni's failover, s | Writes, s | Writes after Patroni, s |"
     yield "| --- | ---: | ---: | ---: | ---: |"
     with failover.deployed(lab, Path(home)) as notes:
-        for fault in ("power loss", "cut off"):
+        for fault in FAULTS:
             columns = zip(*(measure(notes, fault) for _ in range(rounds)), strict=True)
             yield f"| {fault} | {' | '.join(f'{median(it):.1f} ({max(it):.1f})' for it in columns)} |"
         notes.check_records()

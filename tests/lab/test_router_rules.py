@@ -9,8 +9,9 @@ import pytest
 from aiohttp import web
 from msgspec.structs import replace
 
+from swarm_agent.model.route_messages import TaskListener
 from swarm_agent.model.route_rules import read_users
-from swarm_agent.model.routes import TaskListener, read_routing
+from swarm_agent.model.routes import read_routing
 from swarm_agent.router import config, proxy
 from swarm_agent.router.backends import MAX_ATTEMPTS
 from tests.support.loopback_servers import web_server

@@ -12,7 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from msgspec.structs import replace
 
 from swarm_agent.model.objects import Node
-from swarm_agent.model.routes import CHALLENGE_PATH, HEALTH_PATH, LEAVING, OwnProxy
+from swarm_agent.model.route_messages import OwnProxy
+from swarm_agent.model.routes import CHALLENGE_PATH, HEALTH_PATH, LEAVING
 from swarm_agent.model.rows import PortRow
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.router import config

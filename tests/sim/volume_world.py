@@ -38,7 +38,8 @@ from swarm_agent.model.specs import (
     TaskSpec,
 )
 from swarm_agent.model.times import SECOND, rfc3339
-from swarm_agent.model.volumes import LABEL, MANAGED, SHARED, AdoptRequest, mounts_of
+from swarm_agent.model.volume_api import AdoptRequest
+from swarm_agent.model.volume_labels import LABEL, MANAGED, SHARED, mounts_of
 from tests.memory_store import memory_store
 from tests.support.waiting import until
 

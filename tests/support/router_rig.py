@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from swarm_agent.dataplane.consumers import Consumers
 from swarm_agent.model.objects import Network
-from swarm_agent.model.routes import HttpRoute, RouterReport, RouteTable, ServedCertificate
+from swarm_agent.model.route_messages import HttpRoute, RouterReport, RouteTable, ServedCertificate
 from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.model.session import Welcome
 from swarm_agent.model.specs import NetworkSpec

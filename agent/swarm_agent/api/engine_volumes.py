@@ -7,7 +7,7 @@ import contextlib
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.model.errors import BadRequest, Conflict
 from swarm_agent.model.objects import Node
-from swarm_agent.model.volumes import NAME
+from swarm_agent.model.volume_labels import NAME
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from .context import LocalContext

@@ -1,4 +1,4 @@
-"""The API of HTTPS by hostname. model/routes.py lists its paths. No answer holds a private key."""
+"""The API of HTTPS by hostname. model/route_api.py lists its paths. No answer holds a private key."""
 
 from __future__ import annotations
 

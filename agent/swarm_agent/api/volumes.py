@@ -1,4 +1,4 @@
-"""The routes of managed volumes. model/volumes.py lists them."""
+"""The routes of managed volumes. model/volume_api.py lists them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.volumes import commands, listing, unmanaged
 from swarm_agent.manager.volumes.records import find_volume
-from swarm_agent.model.volumes import AdoptRequest, MoveRequest, VolumeInfo
+from swarm_agent.model.volume_api import AdoptRequest, MoveRequest, VolumeInfo
 from swarm_agent.store.view import View
 
 from .context import Context

@@ -21,7 +21,7 @@ from typing import Annotated
 import msgspec
 
 from swarm_agent.model.backups import STATE, RepositoryCopy
-from swarm_agent.model.volumes import NAME
+from swarm_agent.model.volume_labels import NAME
 from swarm_agent.volumes.store import rename, sync_folder
 
 from . import room

@@ -22,8 +22,8 @@ from rich.table import Table
 
 from swarm_agent.model import http_labels, router_settings, routes
 from swarm_agent.model.certificates import CertificateStatus
+from swarm_agent.model.route_api import RouteList, RouterStatus, RouteStatus
 from swarm_agent.model.router_settings import RouterSettings
-from swarm_agent.model.routes import RouteList, RouterStatus, RouteStatus
 
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 

@@ -17,18 +17,10 @@ import msgspec
 from rich.console import Console
 from rich.table import Table
 
-from swarm_agent.model.volumes import (
-    KEEP_OLD,
-    LABEL,
-    LOCAL,
-    MANAGED,
-    DataWarning,
-    MoveInfo,
-    MovePhase,
-    VolumeInfo,
-    VolumeState,
-    duration_text,
-)
+from swarm_agent.model.volume_api import DataWarning, MoveInfo, VolumeInfo, duration_text
+from swarm_agent.model.volume_labels import KEEP_OLD, LABEL, LOCAL, MANAGED
+from swarm_agent.model.volume_messages import MovePhase
+from swarm_agent.model.volumes import VolumeState
 from swarm_agent.model.words import size_text
 
 from . import backup, backup_jobs, transfer

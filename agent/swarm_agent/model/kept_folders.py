@@ -14,7 +14,7 @@ import posixpath
 from collections.abc import Mapping
 
 from .specs import Mount, TaskSpec
-from .volumes import local_mounts
+from .volume_labels import local_mounts
 
 FOLDER = "swarm.volumes.folder"
 

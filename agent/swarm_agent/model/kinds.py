@@ -15,9 +15,11 @@ from .deployments import Deployment, KeptService, Retired
 from .image_copies import ImageRecord
 from .notifications import AlertReceiver
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
-from .routes import RouterState, is_router, routing
+from .router_state import RouterState
+from .routes import is_router, routing
 from .runs import is_run
-from .volumes import HostVolumes, Volume, mounts_of
+from .volume_labels import mounts_of
+from .volumes import HostVolumes, Volume
 
 Kind = type[Any]
 

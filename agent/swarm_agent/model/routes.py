@@ -1,4 +1,4 @@
-"""HTTPS by hostname: the labels, the table that routers get, what they report, and what the API shows.
+"""The labels that declare routes and routers.
 
 A *route* is a name and a path prefix that lead to a service. A *router* is a node with the label `swarm.http.router`.
 Managers set that label, not the host, because routers get all private keys.
@@ -7,33 +7,22 @@ Managers set that label, not the host, because routers get all private keys.
                      swarm.http.routes.NAME.LABEL  a further route, which inherits most labels of the first
     node label       swarm.http.router             true or false
     cluster labels   see router_settings.py
-
-The leader sends each router the complete `RouteTable` whenever it changes. The router answers with a `RouterReport`.
-Tasks are not in the table: routers learn them from gossip.
-
-    GET  /swarm-agent/v1/routes              RouteList               swarmctl route ls [NAME]
-    GET  /swarm-agent/v1/routes/ca           {"Certificate": PEM}    swarmctl route ca
-    POST /swarm-agent/v1/routes/NAME/renew                           swarmctl route renew NAME
-    GET  /swarm, POST /swarm/update          the cluster's labels    swarmctl route set [SETTING=VALUE…]
 """
 
 from __future__ import annotations
 
-import enum
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from typing import Any, ClassVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from . import levels, route_rules
-from .base import Object, always
-from .certificates import CertificateStatus
+from .base import Object
 from .http_labels import PREFIX, Readers, choice, items, list_of, parse, secret_name, switch
-from .message import SessionMessage
-from .objects import Node, Stored
-from .route_rules import NO_RULES, Pairs, RouteRules
+from .objects import Node
+from .route_rules import NO_RULES, RouteRules
 
 HOST = "swarm.http.host"
 PATH = "swarm.http.path"
@@ -275,182 +264,3 @@ def _routing(labels: tuple[tuple[str, str], ...]) -> Routing | None:
 def is_router(node: Node) -> bool:
     """Whether the managers have made this node a router."""
     return node.spec.labels.get(ROUTER) == "true"
-
-
-# --- between the leader and the routers ------------------------------------------------------------------------------
-
-
-class TaskListener(Object, frozen=True):
-    """A listener of a service's tasks; see DeclaredRoute."""
-
-    service_id: str
-    service_name: str
-    name: str = ""
-    port: int = 0
-    protocol: str = "http"
-
-    @property
-    def key(self) -> str:
-        return f"{self.service_id}.{self.name}" if self.name else self.service_id
-
-
-class HttpRoute(Object, frozen=True):
-    """One name and path prefix. An exact name wins over a wildcard, and then the longest prefix wins."""
-
-    host: str
-    path: str  # "" or "/a/b", which matches /a/b and /a/b/…, but not /a/bc
-    service_id: str
-    service_name: str
-    port: int = 0  # 0: the image's exposed port
-    protocol: str = "http"  # or h2c or https
-    listener: str = ""
-    rules: RouteRules = NO_RULES
-    # What the rules name. A guard that lacks its part admits nobody.
-    users: Pairs = ()  # names and hashes
-    authorizer: TaskListener | None = None
-
-    @property
-    def target(self) -> TaskListener:
-        return TaskListener(self.service_id, self.service_name, self.listener, self.port, self.protocol)
-
-    def __repr__(self) -> str:
-        return f"HttpRoute({self.host}{self.path}, {self.target}, {self.rules})"
-
-
-class OwnProxy(Object, frozen=True):
-    """A service that publishes port 80 or 443. It gets what arrives there for names without a route."""
-
-    service_id: str
-    service_name: str
-    published: int
-    addresses: tuple[str, ...] = ()  # as in PortRow
-    nodes: tuple[str, ...] = ()
-    send_proxy: bool = False  # its TLS connections begin with a PROXY header
-
-
-class ServedCertificate(Object, frozen=True):
-    """A certificate, and the names to present it for. No name has two. A name that waits for its first has none."""
-
-    id: str  # SHA-256 of the chain, hexadecimal
-    names: tuple[str, ...]
-    chain: str  # PEM, leaf first
-    private_key: str  # PEM
-
-    def __repr__(self) -> str:
-        return f"ServedCertificate({self.id}, {self.names})"
-
-
-class RouteTable(Object, frozen=True):
-    """All that a router must serve. It answers CHALLENGE_PATH + TOKEN on port 80 with TOKEN.THUMBPRINT."""
-
-    digest: str = ""  # changes with the content
-    routes: tuple[HttpRoute, ...] = ()
-    certificates: tuple[ServedCertificate, ...] = ()
-    thumbprint: str = ""  # of the ACME account's key, base64url; "" until the leader has made the key
-    trusted_proxies: tuple[str, ...] = ()
-    proxy_protocol: bool = False
-    access_log: bool = False
-    own_proxies: tuple[OwnProxy, ...] = ()
-    stopped: tuple[str, ...] = ()  # ids of the services with no replicas; their requests do not wait for a task
-
-
-class FloatingState(enum.StrEnum):
-    HOLDS = "holds"
-    STANDBY = "standby"
-    STOPPED = "stopped"  # keepalived does not run
-
-
-class FloatingAddress(Object, frozen=True):
-    """One router's share in a floating address."""
-
-    address: str
-    state: FloatingState
-
-
-class RouterReport(Object, frozen=True):
-    """A router's complete state. It is sent at the start of a session and when it changes. Managers store it."""
-
-    digest: str = ""  # of the table that the proxy serves now
-    error: str = ""  # why the proxy does not run, or does not serve the latest table
-    version: str = ""  # the proxy's
-    problems: dict[str, str] = {}  # by `TaskListener.key`: why running tasks serve no requests
-    floating: FloatingAddress | None = None
-
-
-class Routes(SessionMessage, frozen=True, tag="routes"):
-    """To a node. Without a table it is no router: it must stop serving and drop the keys."""
-
-    table: RouteTable | None = None
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_5
-
-
-class RouterNews(SessionMessage, frozen=True, tag="router"):
-    """From a router."""
-
-    report: RouterReport
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_5
-
-
-# --- stored objects; the API never returns them ----------------------------------------------------------------------
-
-
-class RouterState(Stored, frozen=True):
-    """The last report of the router whose node has this id."""
-
-    KIND: ClassVar[str] = "router"
-
-    report: RouterReport = always(RouterReport)
-
-
-# --- the API's answers -----------------------------------------------------------------------------------------------
-
-
-class RouteStatus(Object, frozen=True):
-    """`problems` say why the route does not work, and `warnings` what needs attention although it works."""
-
-    host: str = always(str)
-    path: str = always(str)
-    service_id: str = always(str)
-    service_name: str = always(str)
-    port: int = always(int)
-    protocol: str = always(str)
-    tasks: int = always(int)  # running
-    state: str = always(str)  # ready, pending (its problems should pass without help) or failing
-    certificate: CertificateStatus = always(CertificateStatus)
-    problems: list[str] = always(list)
-    warnings: list[str] = always(list)
-    guards: list[str] = always(list)  # of allow, basic_auth and forward_auth
-    redirect: str = always(str)
-
-
-class RouterStatus(Object, frozen=True):
-    node_id: str = always(str)
-    hostname: str = always(str)
-    addr: str = always(str)
-    state: str = always(str)  # ready, updating (it lacks the latest table), failing or down
-    version: str = always(str)
-    error: str = always(str)
-
-
-class FloatingStatus(Object, frozen=True):
-    """A floating address, with the hostnames of the routers that are up and hold it, or could."""
-
-    address: str = always(str)
-    holders: list[str] = always(list)
-    standby: list[str] = always(list)
-    problem: str = always(str)
-
-
-class RouteList(Object, frozen=True):
-    """Routes by name and path, and routers by hostname."""
-
-    routes: list[RouteStatus] = always(list)
-    routers: list[RouterStatus] = always(list)
-    own_proxies: list[OwnProxy] = []
-    floating: list[FloatingStatus] = []

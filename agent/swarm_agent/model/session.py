@@ -17,9 +17,9 @@ from .host_use import HostUse
 from .image_copies import ImageOrders, ImageReport
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
-from .routes import RouterNews, Routes
+from .route_messages import RouterNews, Routes
 from .rows import PeerRow
-from .volumes import VolumeOrders, VolumeReport
+from .volume_messages import VolumeOrders, VolumeReport
 
 T = TypeVar("T")
 

@@ -20,9 +20,9 @@ from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.model.backup_messages import BackupOrders
 from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.image_copies import ImageOrders
-from swarm_agent.model.routes import RouterNews, Routes
+from swarm_agent.model.route_messages import RouterNews, Routes
 from swarm_agent.model.session import Assignments, Welcome
-from swarm_agent.model.volumes import VolumeOrders
+from swarm_agent.model.volume_messages import VolumeOrders
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.router.router import Router
 from swarm_agent.volumes import moves

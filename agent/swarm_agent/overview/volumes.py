@@ -10,7 +10,10 @@ from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.backup_api import BackupHealth
 from swarm_agent.model.backups import BackupState
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.volumes import CopyInfo, HostVolumes, MovePhase, Volume, VolumeInfo, VolumeState, mounts_of
+from swarm_agent.model.volume_api import CopyInfo, VolumeInfo
+from swarm_agent.model.volume_labels import mounts_of
+from swarm_agent.model.volume_messages import MovePhase
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.view import Change, Reader
 
 from . import state_backups

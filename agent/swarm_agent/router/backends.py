@@ -22,8 +22,8 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
+from swarm_agent.model.route_messages import HttpRoute, OwnProxy, RouteTable, TaskListener
 from swarm_agent.model.route_rules import NO_RULES
-from swarm_agent.model.routes import HttpRoute, OwnProxy, RouteTable, TaskListener
 from swarm_agent.model.rows import HTTP_PORT
 
 from .plan import Plan, listener_of

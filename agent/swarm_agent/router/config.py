@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from swarm_agent.model.routes import CHALLENGE_PATH, HEALTH_PATH, OwnProxy
+from swarm_agent.model.route_messages import OwnProxy
+from swarm_agent.model.routes import CHALLENGE_PATH, HEALTH_PATH
 from swarm_agent.model.rows import HTTP_PORT, HTTPS_PORT
 
 from .backends import OwnBackend, slot_name

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from swarm_agent.model.route_messages import HttpRoute, RouteTable
 from swarm_agent.model.route_rules import HASH, HEADER_NAME, USER
-from swarm_agent.model.routes import HttpRoute, RouteTable
 
 from .plan import ID
 

@@ -22,8 +22,8 @@ from weakref import WeakValueDictionary
 from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal
 from swarm_agent.model.objects import Task
-from swarm_agent.model.volumes import (
-    NAME,
+from swarm_agent.model.volume_labels import NAME, mounts_of
+from swarm_agent.model.volume_messages import (
     DataOrigin,
     Dispose,
     MarkerState,
@@ -32,7 +32,6 @@ from swarm_agent.model.volumes import (
     Transfer,
     VolumeOrders,
     VolumeReport,
-    mounts_of,
 )
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate

@@ -15,7 +15,7 @@ from swarm_agent.model.addresses import is_address
 from swarm_agent.model.kept_folders import cleaned
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ContainerSpec, Limits, TaskSpec
-from swarm_agent.model.volumes import local_mounts
+from swarm_agent.model.volume_labels import local_mounts
 
 from . import templates
 from .gotemplate import TemplateError

@@ -27,7 +27,7 @@ from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volumes import NeededImage
+from swarm_agent.model.volume_messages import NeededImage
 from swarm_agent.volumes.keeper import VolumeKeeper
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL

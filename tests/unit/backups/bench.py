@@ -19,10 +19,7 @@ from swarm_agent.model.backups import BackupState, Snapshot
 from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
-from swarm_agent.model.volumes import (
-    Volume,
-    VolumeState,
-)
+from swarm_agent.model.volumes import Volume, VolumeState
 from tests.memory_store import memory_store
 from tests.unit.api.kit import Manager
 

@@ -9,18 +9,8 @@ from swarm_agent.manager.volumes import records
 from swarm_agent.model.backups import Snapshot
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import SECOND
-from swarm_agent.model.volumes import (
-    DataOrigin,
-    FailedArrival,
-    Found,
-    HostVolumes,
-    Marker,
-    MarkerState,
-    SetAside,
-    Volume,
-    VolumeReport,
-    VolumeState,
-)
+from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, SetAside, VolumeReport
+from swarm_agent.model.volumes import FailedArrival, HostVolumes, Volume, VolumeState
 from tests.unit.backups.bench import HOUR, MINUTE, V1
 
 # --- declarations ----------------------------------------------------------------------------------------------------

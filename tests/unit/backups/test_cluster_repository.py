@@ -18,7 +18,8 @@ from swarm_agent.model.backups import STATE, BackupState
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.transfers import Source
-from swarm_agent.model.volumes import DataOrigin, Volume, VolumeState
+from swarm_agent.model.volume_messages import DataOrigin
+from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.volumes.programs import started, succeed
 from tests.support import programs
 from tests.support.backup_hosts import BackupCluster

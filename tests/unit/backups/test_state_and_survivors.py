@@ -11,7 +11,8 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model.backups import STATE
 from swarm_agent.model.image_copies import LOCAL, ImageRecord, key_of
 from swarm_agent.model.objects import ManagerStatus, Node
-from swarm_agent.model.volumes import DataOrigin, Volume, VolumeState
+from swarm_agent.model.volume_messages import DataOrigin
+from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.overview.volumes import VolumeRows
 from tests.unit.backups.bench import HOUR, MINUTE, V1
 

@@ -11,7 +11,7 @@ from swarm_agent.cli import volume_watch
 from swarm_agent.cli.client import CommandError
 from swarm_agent.cli.main import build_parser, console_for, execute
 from swarm_agent.model.base import encode
-from swarm_agent.model.volumes import CopyInfo, MoveInfo, VolumeInfo
+from swarm_agent.model.volume_api import CopyInfo, MoveInfo, VolumeInfo
 
 MOVE = MoveInfo(id="m", source="host1", target="host2", phase="prepare", size=2000)
 READY = VolumeInfo(name="db", state="ready", hostname="host1", size=2000, services=["pg"])

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_5, V0_6, LevelReport
-from swarm_agent.model.volumes import Found, HostVolumes, Marker, MarkerState, Volume, VolumeReport, VolumeState
+from swarm_agent.model.volume_messages import Found, Marker, MarkerState, VolumeReport
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import make_node
 

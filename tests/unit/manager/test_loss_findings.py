@@ -9,7 +9,7 @@ from swarm_agent.manager.loss.report import predict
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.image_copies import LOCAL, ImageRecord, key_of
 from swarm_agent.model.objects import Cluster, FeatureLevel, NodeStatus
-from swarm_agent.model.routes import FloatingAddress, FloatingState
+from swarm_agent.model.route_messages import FloatingAddress, FloatingState
 from swarm_agent.model.specs import Mount, ResourceRequirements, Resources, SwarmSpec
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit

@@ -10,21 +10,13 @@ from swarm_agent.model import router_settings, routes
 from swarm_agent.model.backups import BackupPlan, BackupState, JobOutcome, Snapshot
 from swarm_agent.model.certificates import Certificate
 from swarm_agent.model.objects import Service, Task, TaskStatus
-from swarm_agent.model.routes import RouterReport, RouterState
+from swarm_agent.model.route_messages import RouterReport
+from swarm_agent.model.router_state import RouterState
 from swarm_agent.model.specs import ContainerSpec, Mount, Replicated, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
-from swarm_agent.model.volumes import (
-    Found,
-    HostVolumes,
-    Marker,
-    MarkerState,
-    MovePhase,
-    Volume,
-    VolumeMove,
-    VolumeReport,
-    VolumeState,
-)
+from swarm_agent.model.volume_messages import Found, Marker, MarkerState, MovePhase, VolumeReport
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeMove, VolumeState
 
 NOW = time.time_ns() // SECOND * SECOND
 HOUR = 3600 * SECOND

@@ -26,7 +26,7 @@ from swarm_agent.model import http_labels, routes
 from swarm_agent.model.certificates import Certificate
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Task, TaskStatus
-from swarm_agent.model.routes import RouterNews, RouterReport
+from swarm_agent.model.route_messages import RouterNews, RouterReport
 from swarm_agent.model.states import TaskState
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID

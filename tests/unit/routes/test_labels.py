@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes import table
-from swarm_agent.model import certificates, limits, router_settings, routes
+from swarm_agent.model import certificates, limits, route_messages, router_settings, routes
 from swarm_agent.model.objects import FeatureLevel, Node, Service, UpdateStatus
 from swarm_agent.model.session import decode_to_node, encode_message
 from tests.support.waiting import until
@@ -40,12 +40,12 @@ async def test_labels_and_settings_reach_the_routers_and_no_other_node(cluster):
     assert targets(cluster) == [("*.shop.test", "shop"), ("shop.test", "shop"), ("shop.test/api", "api")]
     assert (sent.routes[2].port, sent.routes[2].protocol) == (8080, "h2c")
     assert (sent.trusted_proxies, sent.proxy_protocol, sent.access_log) == (("10.0.0.5/32", "fd00::/8"), True, True)
-    assert decode_to_node(encode_message(routes.Routes(table=sent))).table == sent
+    assert decode_to_node(encode_message(route_messages.Routes(table=sent))).table == sent
 
     plain = make_node("w", "worker")
     engine = replace(plain.description.engine, labels={routes.ROUTER: "true"})  # hosts write these themselves
     worker = replace(plain, description=replace(plain.description, engine=engine))
-    assert table.FEED.compute(cluster.store.view(), worker) == routes.Routes(table=None)
+    assert table.FEED.compute(cluster.store.view(), worker) == route_messages.Routes(table=None)
     await cluster.label_node({})
     assert cluster.table is None
 

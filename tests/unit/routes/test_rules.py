@@ -5,7 +5,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.routes.table import route_table
-from swarm_agent.model import routes
+from swarm_agent.model import route_messages, routes
 from swarm_agent.model.objects import FeatureLevel
 from swarm_agent.model.route_rules import read_users
 from swarm_agent.model.session import decode_to_node, encode_message
@@ -33,7 +33,7 @@ async def add_router(cluster, level=4):
 def table_of(cluster):
     table = route_table(cluster.store.view())
     syntax.check(table)
-    return decode_to_node(encode_message(routes.Routes(table=table))).table
+    return decode_to_node(encode_message(route_messages.Routes(table=table))).table
 
 
 def test_a_further_route_inherits_guards_and_headers_but_not_what_concerns_the_path():
@@ -130,7 +130,7 @@ async def test_a_service_that_publishes_a_routers_port_is_an_own_proxy(cluster):
     spec = {**publishing(443, 8443), "Mode": {"Replicated": {"Replicas": 0}}}
     _, answer = await cluster.declare("edge", {"send_proxy": "true"}, **spec)
     assert "see a router's address" in answer["Warnings"][0]
-    assert table_of(cluster).own_proxies == (routes.OwnProxy(answer["ID"], "edge", 443, send_proxy=True),)
+    assert table_of(cluster).own_proxies == (route_messages.OwnProxy(answer["ID"], "edge", 443, send_proxy=True),)
     assert table_of(cluster).stopped == (answer["ID"],)
     assert "port 443 go to edge" in await cluster.ctl("route", "ls")
 

@@ -10,7 +10,8 @@ from swarm_agent.manager.routes.probe import PortAnswer, judge
 from swarm_agent.model import router_settings, routes
 from swarm_agent.model.host_use import ADDRESS, HostUse
 from swarm_agent.model.objects import Cluster, Node, Service
-from swarm_agent.model.routes import RouterNews, RouterReport, RouterState
+from swarm_agent.model.route_messages import RouterNews, RouterReport
+from swarm_agent.model.router_state import RouterState
 from tests.support.pebble import self_signed
 from tests.support.waiting import until
 from tests.unit.api.kit import make_node

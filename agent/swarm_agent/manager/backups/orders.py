@@ -12,7 +12,8 @@ from swarm_agent.model.backup_messages import Access, BackupOrders, JobOrder, Mi
 from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction
 from swarm_agent.model.objects import Node
 from swarm_agent.model.transfers import Source
-from swarm_agent.model.volumes import DataOrigin, Volume
+from swarm_agent.model.volume_messages import DataOrigin
+from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from .cluster_state import subject

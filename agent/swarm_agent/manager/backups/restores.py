@@ -16,7 +16,9 @@ from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339
-from swarm_agent.model.volumes import NAME, DataOrigin, HostVolumes, Volume, VolumeState
+from swarm_agent.model.volume_labels import NAME
+from swarm_agent.model.volume_messages import DataOrigin
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 

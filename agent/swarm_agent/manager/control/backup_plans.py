@@ -8,7 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import is_live
-from swarm_agent.model import backup_labels, volumes
+from swarm_agent.model import backup_labels, volume_labels
 from swarm_agent.model.backup_keys import read_keys
 from swarm_agent.model.backup_messages import Access
 from swarm_agent.model.backups import CLUSTER, STATE, BackupPlan, BackupState
@@ -57,7 +57,7 @@ def _plan(view: Reader, spec: ServiceSpec) -> BackupPlan | None:
 
 
 def _mounts(spec: ServiceSpec, plan: BackupPlan) -> list[Mount]:
-    mounts = volumes.local_mounts(spec.task_template)
+    mounts = volume_labels.local_mounts(spec.task_template)
     chosen = [it for it in mounts if not plan.targets or it.target in plan.targets]
     if plan.command:
         return chosen if plan.targets else [it for it in chosen if not is_kept(it)] or chosen
@@ -67,7 +67,7 @@ def _mounts(spec: ServiceSpec, plan: BackupPlan) -> list[Mount]:
 
 
 def _names(spec: ServiceSpec, plan: BackupPlan, slot: int) -> tuple[str, ...]:
-    return tuple(sorted({volumes.name_of(mount, spec.name, slot) for mount in _mounts(spec, plan)} - {""}))
+    return tuple(sorted({volume_labels.name_of(mount, spec.name, slot) for mount in _mounts(spec, plan)} - {""}))
 
 
 def access(view: Reader, plan: BackupPlan, name: str) -> Access:
@@ -108,7 +108,7 @@ def _needs(plan: BackupPlan, secret: Secret) -> bool:
 def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Raise InvalidArgument unless the service's backup labels can work. Older releases stored labels unchecked, so an
     update of a service without managed volumes may leave them as they are."""
-    if stored is not None and not volumes.is_managed(stored.labels) and _ours(spec) == _ours(stored):
+    if stored is not None and not volume_labels.is_managed(stored.labels) and _ours(spec) == _ours(stored):
         return
     container = spec.task_template.container_spec
     if container is not None and backup_labels.REPOSITORY in container.labels and not _ours(spec) and stored is None:
@@ -133,8 +133,10 @@ def _ours(spec: ServiceSpec) -> dict[str, str]:
 
 def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     mounts = _mounts(spec, plan)
-    if not volumes.is_managed(spec.labels):
-        raise ValueError(f"only managed volumes are backed up; add the label {volumes.LABEL}={volumes.MANAGED}")
+    if not volume_labels.is_managed(spec.labels):
+        raise ValueError(
+            f"only managed volumes are backed up; add the label {volume_labels.LABEL}={volume_labels.MANAGED}"
+        )
     if missing := sorted(set(plan.targets) - {mount.target for mount in mounts}):
         raise ValueError(f"label {backup_labels.VOLUMES}: the service mounts no managed volume at {missing[0]}")
     if not mounts:

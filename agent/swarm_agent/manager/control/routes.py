@@ -19,8 +19,9 @@ from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidA
 from swarm_agent.model.extensions import publish_nodes
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node, Secret, Service
+from swarm_agent.model.route_messages import TaskListener
 from swarm_agent.model.route_rules import ForwardAuth, Pairs, read_users
-from swarm_agent.model.routes import Routing, TaskListener
+from swarm_agent.model.routes import Routing
 from swarm_agent.model.rows import HTTPS_PORT
 from swarm_agent.model.specs import PortConfig, ServiceSpec
 from swarm_agent.model.times import parse_rfc3339

@@ -8,7 +8,7 @@ import re
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import is_running
-from swarm_agent.model import volumes
+from swarm_agent.model import volume_labels, volumes
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.extensions import DEPENDS_ON
@@ -48,14 +48,14 @@ def create(tx: Tx, request: RunRequest, rng: random.Random) -> tuple[Service, li
     labels = {
         key: text for key, text in service.spec.labels.items() if key.startswith("swarm.task.") and key != DEPENDS_ON
     }
-    labels |= {RUN_OF: name, RUN_STACK: service.spec.labels.get(STACK, ""), volumes.LABEL: volumes.LOCAL}
+    labels |= {RUN_OF: name, RUN_STACK: service.spec.labels.get(STACK, ""), volume_labels.LABEL: volume_labels.LOCAL}
     labels |= {DETACHED: "true"} if request.detach else {}
-    shares = request.share_volumes or service.spec.labels.get(volumes.LABEL) == volumes.SHARED
-    written = {it.source for it in volumes.local_mounts(template) if not it.read_only}
+    shares = request.share_volumes or service.spec.labels.get(volume_labels.LABEL) == volume_labels.SHARED
+    written = {it.source for it in volume_labels.local_mounts(template) if not it.read_only}
     replicas = service.spec.mode.replicated.replicas if service.spec.mode.replicated else 0
     guarded = managed & written if replicas and not shares else set()
-    if volumes.is_managed(service.spec.labels):
-        labels[volumes.LABEL] = volumes.SHARED if shares or guarded else volumes.MANAGED
+    if volume_labels.is_managed(service.spec.labels):
+        labels[volume_labels.LABEL] = volume_labels.SHARED if shares or guarded else volume_labels.MANAGED
     template = _read_only(template, guarded) if managed else _beside_its_data(tx, service, template, request.slot)
     spec = ServiceSpec(
         name=f"{name[:50]}-run-{new_id(rng)[:8]}",
@@ -109,8 +109,8 @@ def _template(service: Service, request: RunRequest) -> TaskSpec:
 
 
 def _managed(view: Reader, service: Service, template: TaskSpec) -> set[str]:
-    names = {it.source for it in volumes.local_mounts(template)}
-    if volumes.is_managed(service.spec.labels):
+    names = {it.source for it in volume_labels.local_mounts(template)}
+    if volume_labels.is_managed(service.spec.labels):
         return names
     return {name for name in names if any(it.node_id for it in view.find(volumes.Volume, volume=name))}
 

@@ -13,20 +13,20 @@ from swarm_agent.model.kept_folders import SCRATCH, cleaned, covers, kept_mounts
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import ServiceSpec
-from swarm_agent.model.volumes import (
+from swarm_agent.model.volume_labels import (
     ABANDON,
     KEEP_OLD,
     LABEL,
     LOCAL,
     MANAGED,
     SHARED,
-    Volume,
     is_managed,
     is_per_slot,
     local_mounts,
     name_of,
     suits_default,
 )
+from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import levels

@@ -13,7 +13,8 @@ from swarm_agent.model.backups import BackupState, Snapshot
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.volumes import LABEL, LOCAL, MANAGED, Volume, mounts_of
+from swarm_agent.model.volume_labels import LABEL, LOCAL, MANAGED, mounts_of
+from swarm_agent.model.volumes import Volume
 from swarm_agent.model.words import age_text
 
 from .rehearsal import Rehearsal

@@ -14,7 +14,7 @@ from swarm_agent.manager.scheduler import pins
 from swarm_agent.model.extensions import MAX_DOWN, max_down
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volumes import is_managed, is_per_slot, local_mounts
+from swarm_agent.model.volume_labels import is_managed, is_per_slot, local_mounts
 from swarm_agent.store.view import Reader
 
 from .tasks import by_slot, replicas_of

@@ -8,7 +8,8 @@ from swarm_agent.manager.predicates import WAITING, is_live, is_running, node_is
 from swarm_agent.manager.scheduler import pins
 from swarm_agent.model.kept_folders import kept_mounts
 from swarm_agent.model.objects import Node, Task
-from swarm_agent.model.volumes import Volume, is_managed, mounts_of
+from swarm_agent.model.volume_labels import is_managed, mounts_of
+from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Change, Reader
 
 from .service_plan import ServicePlan

@@ -29,7 +29,7 @@ from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Secret, Service
 from swarm_agent.model.router_settings import RouterSettings
-from swarm_agent.model.routes import RouterState
+from swarm_agent.model.router_state import RouterState
 from swarm_agent.model.times import SECOND
 from swarm_agent.pki import sites
 from swarm_agent.pki.authority import Authority, new_key

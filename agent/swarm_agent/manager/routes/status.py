@@ -15,11 +15,14 @@ from swarm_agent.manager.control.routes import (
 )
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
-from swarm_agent.model import router_settings, routes
+from swarm_agent.model import route_messages, router_settings, routes
 from swarm_agent.model.certificates import Certificate, CertificateStatus, Provenance
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.route_api import RouteList, RouterStatus, RouteStatus
+from swarm_agent.model.route_messages import RouterReport
 from swarm_agent.model.router_settings import RouterSettings
-from swarm_agent.model.routes import DeclaredRoute, RouteList, RouterReport, RouterState, RouterStatus, RouteStatus
+from swarm_agent.model.router_state import RouterState
+from swarm_agent.model.routes import DeclaredRoute
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
@@ -136,7 +139,7 @@ class RouteFacts:
         except ValueError as error:
             found.faults.append(f"the route admits nobody: {error}")
 
-    def _judge_authorizer(self, found: _Findings, asked: routes.TaskListener) -> None:
+    def _judge_authorizer(self, found: _Findings, asked: route_messages.TaskListener) -> None:
         subject = f"forward auth by service {asked.service_name}"
         live = [task for task in self._view.find(Task, service_id=asked.service_id) if is_live(task)]
         if not any(map(is_running, live)):
@@ -146,7 +149,7 @@ class RouteFacts:
             found.add(f"{subject}: {problem}", fatal="" not in problems)
 
     def _judge_routers(self, found: _Findings, service: Service, wanted: DeclaredRoute) -> None:
-        key = routes.TaskListener(service.id, service.spec.name, wanted.listener).key
+        key = route_messages.TaskListener(service.id, service.spec.name, wanted.listener).key
         working = [router for router in self.routers if not router.error]
         found.add("" if self.routers else NO_ROUTER, fatal=True)
         for router in self.routers:

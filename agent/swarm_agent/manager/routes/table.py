@@ -20,19 +20,9 @@ from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.extensions import port_addresses, publish_nodes
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Cluster, Node, Secret, Service
+from swarm_agent.model.route_messages import HttpRoute, OwnProxy, Routes, RouteTable, ServedCertificate
 from swarm_agent.model.route_rules import NO_RULES
-from swarm_agent.model.routes import (
-    HOST,
-    SEND_PROXY,
-    DeclaredRoute,
-    HttpRoute,
-    OwnProxy,
-    Routes,
-    RouteTable,
-    ServedCertificate,
-    is_router,
-    level_of,
-)
+from swarm_agent.model.routes import HOST, SEND_PROXY, DeclaredRoute, is_router, level_of
 from swarm_agent.model.rows import HTTPS_PORT
 from swarm_agent.store.view import Change, Reader
 

@@ -25,7 +25,8 @@ from swarm_agent.manager.reconcile.core_loop import CoreLoop
 from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
-from swarm_agent.model.volumes import HostVolumes, Volume, local_mounts
+from swarm_agent.model.volume_labels import local_mounts
+from swarm_agent.model.volumes import HostVolumes, Volume
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 

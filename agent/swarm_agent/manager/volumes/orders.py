@@ -12,24 +12,20 @@ from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import FeatureLevel, Node, Service
 from swarm_agent.model.project_folders import images_of
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volumes import (
+from swarm_agent.model.volume_messages import (
     Disposal,
     Dispose,
-    HostVolumes,
     MarkerState,
     MovePhase,
     NeededImage,
-    OldCopy,
     Own,
     SetAside,
     Survey,
     Transfer,
-    Volume,
-    VolumeMove,
     VolumeOrders,
     VolumeReport,
-    VolumeState,
 )
+from swarm_agent.model.volumes import HostVolumes, OldCopy, Volume, VolumeMove, VolumeState
 from swarm_agent.store.view import Change, Reader
 
 from .records import LEAVING, active_tasks, by_name, has_whole_data, hostname, report_of

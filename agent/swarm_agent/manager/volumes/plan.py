@@ -17,20 +17,9 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.specs import STOP_GRACE_PERIOD, Mount
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
-from swarm_agent.model.volumes import (
-    KEEP_OLD,
-    KEEP_OLD_DEFAULT,
-    DataOrigin,
-    MarkerState,
-    MovePhase,
-    OldCopy,
-    Volume,
-    VolumeMove,
-    VolumeState,
-    is_managed,
-    local_mounts,
-    mounts_of,
-)
+from swarm_agent.model.volume_labels import KEEP_OLD, KEEP_OLD_DEFAULT, is_managed, local_mounts, mounts_of
+from swarm_agent.model.volume_messages import DataOrigin, MarkerState, MovePhase
+from swarm_agent.model.volumes import OldCopy, Volume, VolumeMove, VolumeState
 from swarm_agent.store.tx import Tx
 
 from . import adoption, arrival, commands, records, takeover

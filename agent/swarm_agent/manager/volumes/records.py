@@ -16,22 +16,9 @@ from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, NotFou
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.volumes import (
-    NAME,
-    DataOrigin,
-    Fallback,
-    Found,
-    HostVolumes,
-    Marker,
-    MarkerState,
-    Volume,
-    VolumeReport,
-    VolumeState,
-    is_per_slot,
-    local_mounts,
-    mounts_of,
-    name_of,
-)
+from swarm_agent.model.volume_labels import NAME, is_per_slot, local_mounts, mounts_of, name_of
+from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
+from swarm_agent.model.volumes import Fallback, HostVolumes, Volume, VolumeState
 from swarm_agent.model.words import size_text
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader

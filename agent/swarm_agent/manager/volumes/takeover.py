@@ -9,7 +9,7 @@ from swarm_agent.model.kept_folders import covers, is_kept
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volumes import mounts_of
+from swarm_agent.model.volume_labels import mounts_of
 from swarm_agent.store.view import Reader
 
 

@@ -115,7 +115,9 @@ def run_in(tree: Path, *arguments: str | Path) -> list[str]:
 
 def routes(tree: Path) -> Iterator[str]:
     """Each method that is followed by a path, in the files with route tables."""
-    for node in syntax(files(tree, *(f"agent/swarm_agent/api/{name}.py" for name in ("routes", "local", "cluster")))):
+    for node in syntax(
+        files(tree, *(f"agent/swarm_agent/api/{name}.py" for name in ("calls", "routes", "local", "cluster")))
+    ):
         parts = node.elts if isinstance(node, ast.Tuple) else node.args if isinstance(node, ast.Call) else []
         method, path, *_ = *map(text_of, parts), "", ""
         if method in METHODS and path.startswith("/"):

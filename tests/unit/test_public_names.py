@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarm_agent.api import routes
 from swarm_agent.node import metrics
 from tests.releases import names
 from tests.unit.node.whole_node import hosts, init_request
@@ -44,7 +43,7 @@ def test_no_name_has_disappeared(reader):
 
 def test_the_agent_still_answers_every_route():
     calls = [line.replace("{id}", "x").replace("{path}", "x").split()[1:] for line in released("route")]
-    assert sorted(call for call in calls if routes.find(*call) is None) == []
+    assert sorted(call for call in calls if calls.find(*call) is None) == []
 
 
 async def test_a_manager_still_serves_every_metric(hosts):

@@ -1,4 +1,4 @@
-"""A volume of this host as a tar archive. A manager reaches these routes on any node (remote.py).
+"""A volume of this host as a tar archive. A manager reaches these calls on any node (remote.py).
 
 PUT /swarm-agent/v1/archives/NAME                      unpacks the body as a copy that `adopt` can choose
 GET /swarm-agent/v1/archives/NAME?id=ID&generation=N   one instant of the data; `max_pause` is a duration

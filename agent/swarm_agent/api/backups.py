@@ -1,4 +1,4 @@
-"""The routes of backups, restores and recoveries. model/backup_api.py lists them."""
+"""The API calls of backups, restores and recoveries. model/backup_api.py lists them."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The cluster's API on top of a manager's store.
 
 Every manager serves reads from its own copy, after it confirms that the copy is current. Only the leader can write:
-other managers forward the `Request` to it, and its management plane calls `handle`. routes.py names the handlers.
+other managers forward the `Request` to it, and its management plane calls `handle`. calls.py names the handlers.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from swarm_agent.model.errors import ClusterError, Forbidden
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.node.manager_role import ManagerRole
 
-from . import images, routes
+from . import calls, images
 from .context import Context, Handler, LocalContext
 from .engine_queries import EngineClient
 from .message import Request, Response, error_response, failure
@@ -39,12 +39,12 @@ def _load(name: str) -> Handler:
     return handler
 
 
-HANDLERS = {route.on_manager: _load(route.on_manager) for route in routes.ROUTES.values() if route.on_manager}
+HANDLERS = {route.on_manager: _load(route.on_manager) for route in calls.CALLS.values() if route.on_manager}
 
 
 async def handle(manager: ManagerRole | ClusterError, request: Request) -> Response:
     """Handle a request on a manager's store. Failures become error responses. Unknown paths get 404."""
-    found = routes.find(request.method, request.path)
+    found = calls.find(request.method, request.path)
     if found is None or not found[0].on_manager:
         return error_response(404, "page not found")
     handler, term = HANDLERS[found[0].on_manager], found[1]

@@ -1,6 +1,6 @@
-"""Request contexts for handlers, and route matching.
+"""Request contexts for handlers, and call matching.
 
-In a context, `term` is the {id} of the route: an id, a name or an id prefix.
+In a context, `term` is the {id} of the call: an id, a name or an id prefix.
 """
 
 from __future__ import annotations
@@ -71,14 +71,14 @@ Handler = Callable[[Context], Awaitable[Response]]
 LocalHandler = Callable[[LocalContext], Awaitable[Response | Stream]]
 
 
-def match(routes: Mapping[tuple[str, str], H], method: str, path: str) -> tuple[H, str] | None:
-    """Return a request's handler and the search term in its path, or None if no route matches."""
-    if (method, path) in routes and "{id}" not in path:
-        return routes[method, path], ""
+def match(calls: Mapping[tuple[str, str], H], method: str, path: str) -> tuple[H, str] | None:
+    """Return a request's handler and the search term in its path, or None if no call matches."""
+    if (method, path) in calls and "{id}" not in path:
+        return calls[method, path], ""
     parts = path.split("/")
-    for at in (2, 4):  # the positions of {id} in the routes
+    for at in (2, 4):  # the positions of {id} in the calls
         if len(parts) > at and parts[at]:
-            handler = routes.get((method, "/".join([*parts[:at], "{id}", *parts[at + 1 :]])))
+            handler = calls.get((method, "/".join([*parts[:at], "{id}", *parts[at + 1 :]])))
             if handler is not None:
                 return handler, parts[at]
     return None

@@ -1,4 +1,4 @@
-"""The routes of stacks' histories. model/deployments.py lists them."""
+"""The API calls of stacks' histories. model/deployments.py lists them."""
 
 from __future__ import annotations
 

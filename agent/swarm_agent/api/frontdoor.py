@@ -23,7 +23,7 @@ from swarm_agent.engine import EngineGone, connect
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.node.cluster_node import ClusterNode
 
-from . import http1, routes
+from . import calls, http1
 from .context import LocalContext, LocalHandler, Upload
 from .engine_queries import EngineClient
 from .http1 import RequestHead
@@ -114,7 +114,7 @@ class FrontDoor:
                 caller += f" for {head.get(USER)[:64]!r}"
             url = urlsplit(head.target)
             asked, path = split_version(unquote(url.path))
-            found = routes.route(self._node, head.method, path, url.query)
+            found = calls.handler_for(self._node, head.method, path, url.query)
             if found is None:
                 target = await self._remote.route(head.method, path)
                 if target is None or isinstance(target, RemoteTarget):
@@ -123,7 +123,7 @@ class FrontDoor:
                     await self._proxy(head, reader, writer, target)
                     return False
                 found = target, ""
-            upload = http1.body_pieces(head, reader, writer) if found[0] in routes.UPLOADS else None
+            upload = http1.body_pieces(head, reader, writer) if found[0] in calls.UPLOADS else None
             body = b"" if upload else await http1.read_body(head, reader, writer)
         except ClusterError as error:
             writer.write(self._serialize(error_response(error.status, str(error))))
@@ -159,7 +159,7 @@ class FrontDoor:
         try:
             request = replace(request, version=check_version(asked, self._engine.version))
             context = LocalContext(request, term, self._node, self._engine, upload)
-            if handler is routes.ask_cluster:
+            if handler is calls.ask_cluster:
                 return await handler(context)
             with self._engine.serving(request.method):
                 return await handler(context)

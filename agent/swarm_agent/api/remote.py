@@ -5,7 +5,7 @@ If the local engine does not know a container, the request may refer to a task o
 
 Later requests identify an exec only by its id, so its host is cached. After an agent restart, all hosts are queried.
 
-/swarm-agent/v1/nodes/ID/archives/… and …/execs/… lead to those routes of that node's agent in the same way.
+/swarm-agent/v1/nodes/ID/archives/… and …/execs/… lead to those calls of that node's agent in the same way.
 
 A remote engine gets the path without an API version, because two engines may have no version in common (20.10 supports
 up to 1.41, and 29 starts at 1.44).

@@ -1,4 +1,4 @@
-"""The routes of runs. model/runs.py lists them."""
+"""The API calls of runs. model/runs.py lists them."""
 
 from __future__ import annotations
 

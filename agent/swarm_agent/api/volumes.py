@@ -1,4 +1,4 @@
-"""The routes of managed volumes. model/volume_api.py lists them."""
+"""The API calls of managed volumes. model/volume_api.py lists them."""
 
 from __future__ import annotations
 

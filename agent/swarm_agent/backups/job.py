@@ -46,7 +46,7 @@ _ELSEWHERE = ", or use a repository on another disk"
 
 
 SaveState = Callable[[bytes], Awaitable[AsyncGenerator[bytes, None]]]
-"""Gives the cluster's state, encrypted with a password (node/backup.py). Raises ClusterError on a worker."""
+"""Gives the cluster's state, encrypted with a password (node/state_backup.py). Raises ClusterError on a worker."""
 
 
 class Volumes(Protocol):

@@ -18,7 +18,7 @@ from swarm_agent.model.errors import ClusterError
 from . import backup as volume_backups
 from . import backup_jobs as jobs
 from .client import Agent, CommandError, Commands, add_command, add_group, add_json
-from .snapshot import VARIABLE, inspect, secret_of, show
+from .state_file import VARIABLE, inspect, secret_of, show
 
 PLAN = "/swarm-agent/v1/state-backups"
 

@@ -203,9 +203,9 @@ class ClusterNode:
 
     async def save_snapshot(self, secret: bytes) -> AsyncGenerator[bytes, None]:
         """A backup file of the cluster, in chunks (backup.py). Raises ClusterError."""
-        from . import backup  # imported lazily: it loads the manager's code, which workers do not need
+        from . import state_backup  # imported lazily: it loads the manager's code, which workers do not need
 
-        return await backup.save(self.manager(), secret)
+        return await state_backup.save(self.manager(), secret)
 
     # --- start and stop ----------------------------------------------------------------------------------------------
 
@@ -385,13 +385,13 @@ class ClusterNode:
     async def restore(self, request: RestoreRequest, secret: bytes) -> str:
         """Restore a cluster from a backup, with this host as its only manager; returns the node id. Raises BadRequest,
         and Unavailable inside a cluster. A failure leaves no state."""
-        from . import backup
+        from . import state_backup
 
         async with self._changing:
             self._check_outside()
-            saved = await asyncio.to_thread(backup.load, Path(request.path), secret)
+            saved = await asyncio.to_thread(state_backup.load, Path(request.path), secret)
             where = await address_change.resolve(request, self._engine, self._port)
-            new = await backup.begin(saved, where, socket.gethostname(), new_id(self._rng))
+            new = await state_backup.begin(saved, where, socket.gethostname(), new_id(self._rng))
             node_id = await self._found(new)
             log.info("cluster %s restored from the snapshot of %s", new.state.cluster_id, saved.head.created)
             return node_id

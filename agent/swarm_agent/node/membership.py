@@ -194,6 +194,6 @@ def _new_manager_role(host: Host, node: LocalNode, plane: DataPlane, renewal: Re
 async def _save_state(node: LocalNode, secret: bytes) -> AsyncGenerator[bytes, None]:
     if node.manager is None:
         raise Unavailable(NOT_A_MANAGER)
-    from . import backup  # imported lazily: it loads the manager's code, which workers do not need
+    from . import state_backup  # imported lazily: it loads the manager's code, which workers do not need
 
-    return await backup.save(node.manager, secret)
+    return await state_backup.save(node.manager, secret)

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from swarm_agent.api import routes
+from swarm_agent.api import calls
 from swarm_agent.api.cluster import HANDLERS
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Service, Task, TaskStatus, Version
@@ -36,16 +36,16 @@ async def created(door: Door, document: dict[str, Any] | None = None, version: s
 
 
 def test_every_route_is_found_and_has_its_handler() -> None:
-    for (method, path), route in routes.ROUTES.items():
+    for (method, path), route in calls.CALLS.items():
         term = "term" if "{id}" in path else "a/b" if "{path}" in path else ""
-        assert routes.find(method, path.format(id=term, path=term)) == (route, term), f"{method} {path}"
-        asks = routes.ask_cluster in (route.here, *getattr(route.here, "args", ()))
+        assert calls.find(method, path.format(id=term, path=term)) == (route, term), f"{method} {path}"
+        asks = calls.ask_cluster in (route.here, *getattr(route.here, "args", ()))
         assert asks == callable(HANDLERS.get(route.on_manager)), f"{method} {path}"
 
 
 @pytest.mark.parametrize("path", ["/swarm/new", "/services/web/new", "/configs/a/b/c", "/swarm-agent/v2/new"])
 async def test_an_unknown_call_about_the_cluster_never_reaches_the_engine(door: Door, path: str) -> None:
-    assert routes.route(door.node, "GET", path, "") == (routes.ask_cluster, "")
+    assert calls.handler_for(door.node, "GET", path, "") == (calls.ask_cluster, "")
     assert await door.call("GET", path) == (404, {"message": "page not found"})
 
 

@@ -1,6 +1,6 @@
 """Send ten thousand mangled requests to the real front door's socket, with the real control API and store behind it.
 
-The test takes each call of the endpoint table (api/routes.py) in turn and mangles a valid body. It
+The test takes each call of the endpoint table (api/calls.py) in turn and mangles a valid body. It
 drops, doubles or misspells fields, changes their type, puts numbers out of range, or sends half a document or none.
 It also mangles paths, queries, versions, content types and framing. It then checks three things:
 
@@ -29,7 +29,7 @@ from urllib.parse import quote
 
 import pytest
 
-from swarm_agent.api import routes
+from swarm_agent.api.calls import CALLS
 from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Task
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door
@@ -105,7 +105,7 @@ LEAVES = ("/swarm/leave", "/swarm-agent/v1/managers")
 
 def calls() -> list[tuple[str, str]]:
     """Return the method and path (with {id}) of each call that the front door handles itself."""
-    table = [(method, path) for method, path in routes.ROUTES if "{path}" not in path]
+    table = [(method, path) for method, path in CALLS if "{path}" not in path]
     return [(method, path) for method, path in table if path not in (*STREAMS, *LEAVES)]
 
 

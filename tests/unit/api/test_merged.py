@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote
 import msgspec
 import pytest
 
-from swarm_agent.api import routes
+from swarm_agent.api import calls
 from swarm_agent.api.engine_queries import INFO_TTL
 from swarm_agent.api.system import limit_version
 from swarm_agent.model.errors import NoLeader
@@ -439,7 +439,7 @@ async def test_containers_on_an_overlay_are_found_by_its_id(
 
 
 async def test_outside_a_cluster_container_lists_are_proxied(door: Door) -> None:
-    assert not routes.route(door.node, "GET", "/containers/json", 'filters={"network":["x"]}')
+    assert not calls.handler_for(door.node, "GET", "/containers/json", 'filters={"network":["x"]}')
 
 
 async def test_a_non_boolean_is_task_filter_is_rejected(swarm: Door) -> None:

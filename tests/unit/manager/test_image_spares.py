@@ -13,7 +13,7 @@ from rich.console import Console
 from swarm_agent.api import image_copies
 from swarm_agent.cli.client import CommandError
 from swarm_agent.cli.image import copies
-from swarm_agent.management.server.image_routes import ImageRoutes
+from swarm_agent.management.server.image_calls import ImageCalls
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.images import holdings, loop, safety
@@ -234,7 +234,7 @@ async def test_a_restored_state_claims_the_spare_that_is_left(world):
 async def test_only_keepers_and_hosts_of_tasks_get_a_ticket(world):
     await world.found()
     await world.settle()
-    routes = ImageRoutes(SimpleNamespace(store=world.store), None)
+    routes = ImageCalls(SimpleNamespace(store=world.store), None)
     assert (await routes.offer("b", ImageRequest(reference=APP, spare=True))).ticket.subject == ID
     with pytest.raises(Forbidden):
         await routes.offer("c", ImageRequest(reference=APP, spare=True))

@@ -10,7 +10,7 @@ import pytest
 
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.engine import EngineRefusal
-from swarm_agent.management.server import attachment_routes
+from swarm_agent.management.server import attachment_calls
 from swarm_agent.model.errors import Forbidden, NoLeader, NotFound, PermissionDenied, UnknownError
 from swarm_agent.model.objects import Network, NetworkAttachment, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
@@ -47,18 +47,18 @@ async def store():
 
 
 async def test_attach_returns_when_the_task_has_an_address(store):
-    waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open"))
+    waiting = asyncio.create_task(attachment_calls.attach(store, TASK_ID, "n1", "open"))
     await until(lambda: store.view().get(Task, TASK_ID), every=0)
     made = store.view().get(Task, TASK_ID)
     assert (made.node_id, made.service_id, made.desired_state) == ("n1", "", TaskState.RUNNING)
-    assert attachment_routes.is_attachment(made) and made.spec.networks[0].target == "net1"
+    assert attachment_calls.is_attachment(made) and made.spec.networks[0].target == "net1"
     await store.update(lambda tx: tx.update(placed(tx.get(Task, TASK_ID))))
     assert (await waiting).networks_attachments[0].addresses == ["10.0.1.7/24"]
 
 
 async def test_a_requested_address_that_is_in_use_has_a_shorter_timeout(store, monkeypatch):
-    monkeypatch.setattr(attachment_routes, "ADDRESS_TIMEOUT", 0.05)
-    waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open", "10.0.1.9"))
+    monkeypatch.setattr(attachment_calls, "ADDRESS_TIMEOUT", 0.05)
+    waiting = asyncio.create_task(attachment_calls.attach(store, TASK_ID, "n1", "open", "10.0.1.9"))
     await until(lambda: store.view().get(Task, TASK_ID), every=0)
     made = store.view().get(Task, TASK_ID)
     assert made.wanted_address == "10.0.1.9"
@@ -69,42 +69,42 @@ async def test_a_requested_address_that_is_in_use_has_a_shorter_timeout(store, m
 
 
 async def test_a_failed_attach_leaves_no_task(store, monkeypatch):
-    monkeypatch.setattr(attachment_routes, "TIMEOUT", 0.05)
+    monkeypatch.setattr(attachment_calls, "TIMEOUT", 0.05)
     for term, error, text in (
         ("closed", PermissionDenied, "network closed not manually attachable"),
         ("nowhere", NotFound, "network nowhere not found"),
         ("open", UnknownError, "context deadline exceeded"),
     ):
         with pytest.raises(error, match=text):
-            await attachment_routes.attach(store, TASK_ID, "n1", term)
+            await attachment_calls.attach(store, TASK_ID, "n1", term)
     assert store.view().all(Task) == []
 
 
 async def test_a_node_may_change_only_its_own_attachments(store):
-    await store.update(lambda tx: attachment_routes.create_attachment(tx, TASK_ID, "n1", "open"))
+    await store.update(lambda tx: attachment_calls.create_attachment(tx, TASK_ID, "n1", "open"))
     service_task = Task(id="s" * 25, node_id="n2")
     await store.update(lambda tx: tx.create(service_task))
     for task_id in (TASK_ID, service_task.id):
         with pytest.raises(Forbidden):
-            await store.update(lambda tx, task_id=task_id: attachment_routes.release(tx, task_id, "n2"))
+            await store.update(lambda tx, task_id=task_id: attachment_calls.release(tx, task_id, "n2"))
         with pytest.raises(Forbidden):
-            await store.update(lambda tx, task_id=task_id: attachment_routes.bind(tx, task_id, "n2", "c"))
-    await store.update(lambda tx: attachment_routes.bind(tx, TASK_ID, "n1", "c0ffee"))
+            await store.update(lambda tx, task_id=task_id: attachment_calls.bind(tx, task_id, "n2", "c"))
+    await store.update(lambda tx: attachment_calls.bind(tx, TASK_ID, "n1", "c0ffee"))
     assert store.view().get(Task, TASK_ID).spec.network_attachment_spec.container_id == "c0ffee"
-    await store.update(lambda tx: attachment_routes.release(tx, TASK_ID, "n1"))
-    await store.update(lambda tx: attachment_routes.release(tx, TASK_ID, "n1"))  # twice is fine
+    await store.update(lambda tx: attachment_calls.release(tx, TASK_ID, "n1"))
+    await store.update(lambda tx: attachment_calls.release(tx, TASK_ID, "n1"))  # twice is fine
     with pytest.raises(UnknownError):
-        await store.update(lambda tx: attachment_routes.bind(tx, TASK_ID, "n1", "c"))
+        await store.update(lambda tx: attachment_calls.bind(tx, TASK_ID, "n1", "c"))
 
 
 async def test_attachments_per_node_and_network_are_limited(store):
     def take(tx, node_id, count):
         for number in range(count):
-            attachment_routes.create_attachment(tx, f"{node_id}{number:023}", node_id, "open")
+            attachment_calls.create_attachment(tx, f"{node_id}{number:023}", node_id, "open")
 
-    await store.update(lambda tx: take(tx, "n1", attachment_routes.MAX_ATTACHMENTS))
+    await store.update(lambda tx: take(tx, "n1", attachment_calls.MAX_ATTACHMENTS))
     with pytest.raises(PermissionDenied, match="this host has 100 containers on network open"):
-        await store.update(lambda tx: attachment_routes.create_attachment(tx, TASK_ID, "n1", "open"))
+        await store.update(lambda tx: attachment_calls.create_attachment(tx, TASK_ID, "n1", "open"))
     await store.update(lambda tx: take(tx, "n2", 1))
 
 
@@ -153,9 +153,9 @@ class Plane:
     async def ask(self, path: str, body: bytes) -> bytes:
         message = msgspec.json.decode(body)
         self.asked.append((path, message))
-        if path != attachment_routes.ATTACH:
+        if path != attachment_calls.ATTACH:
             return b"{}"
-        return msgspec.json.encode(attachment_routes.AttachAnswer(placed(attachment(id=message["task_id"]))))
+        return msgspec.json.encode(attachment_calls.AttachAnswer(placed(attachment(id=message["task_id"]))))
 
     async def inspect(self, container: str) -> Container:
         if container not in self.containers:
@@ -189,7 +189,7 @@ class Plane:
 
 
 def attachment(**fields: Any) -> Task:
-    return Task(node_id="n1", spec=TaskSpec(runtime=attachment_routes.RUNTIME), **fields)
+    return Task(node_id="n1", spec=TaskSpec(runtime=attachment_calls.RUNTIME), **fields)
 
 
 @pytest.fixture
@@ -212,7 +212,7 @@ def assigned(*tasks: Task, complete: bool = False) -> Assignments:
 
 
 def released(plane: Plane) -> list[str]:
-    return [body["task_id"] for path, body in plane.asked if path == attachment_routes.DETACH]
+    return [body["task_id"] for path, body in plane.asked if path == attachment_calls.DETACH]
 
 
 async def test_attachment_tasks_are_not_passed_to_the_worker(attachments):

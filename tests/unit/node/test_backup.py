@@ -10,7 +10,7 @@ from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, Secret
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import NodeSpec, SecretSpec
-from swarm_agent.node import backup
+from swarm_agent.node import state_backup
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.store import archive
@@ -57,9 +57,9 @@ async def file(tmp_path):
 
 async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp_path):
     folder = StateFolder(tmp_path / "state")
-    head, view, parts = backup.load(file, SECRET)
+    head, view, parts = state_backup.load(file, SECRET)
     state = SavedState(
-        node_id=backup.identity_for(view, "host2", "fresh"),
+        node_id=state_backup.identity_for(view, "host2", "fresh"),
         cluster_id="c",
         role="manager",
         listen="0.0.0.0",
@@ -71,13 +71,13 @@ async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp
         raft_id=77,
     )
     keys = NodeKeys(folder).raft_keys().raw
-    backup.write_initial_snapshot(folder, keys, head, parts, state)
+    state_backup.write_initial_snapshot(folder, keys, head, parts, state)
     store = Store()
     raft = await RaftNode.start(OsFiles(folder.raft), 77, keys, store, Nowhere(), rng=random.Random(1), bootstrap="x")
     try:
         store.proposer = raft
         await raft.barrier()
-        await store.update(lambda tx: backup.take_over(tx, state, "host2"))
+        await store.update(lambda tx: state_backup.take_over(tx, state, "host2"))
         assert raft.membership.voters == (77,)
         assert store.view().get(Secret, "s").spec.data == "aGlkZGVu"
         own, other = (store.view().get(Node, id_) for id_ in ("m2", "m1"))
@@ -91,18 +91,18 @@ async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp
 
 
 async def test_a_host_takes_the_node_id_of_its_hostname_or_a_new_one(file):
-    view = backup.load(file, SECRET)[1]
-    assert backup.identity_for(view, "host1", "fresh") == "m1"
-    assert backup.identity_for(view, "elsewhere", "fresh") == "fresh"
+    view = state_backup.load(file, SECRET)[1]
+    assert state_backup.identity_for(view, "host1", "fresh") == "m1"
+    assert state_backup.identity_for(view, "elsewhere", "fresh") == "fresh"
 
 
 async def test_a_wrong_secret_and_a_missing_file_are_reported(file):
     with pytest.raises(BadRequest, match="wrong passphrase or key"):
-        backup.load(file, b"another secret")
+        state_backup.load(file, b"another secret")
     with pytest.raises(BadRequest, match="No such file"):
-        backup.load(file.with_name("none"), SECRET)
+        state_backup.load(file.with_name("none"), SECRET)
 
 
 def test_a_weak_secret_is_refused():
     with pytest.raises(BadRequest, match="at least 8 bytes"):
-        backup.check_secret(b"1234567")
+        state_backup.check_secret(b"1234567")

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent.images.references import ImageInfo
-from swarm_agent.management.server import image_routes
+from swarm_agent.management.server import image_calls
 from swarm_agent.model.images import ImageRequest
 from swarm_agent.model.objects import Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec, Platform
@@ -24,12 +24,12 @@ async def test_requests_share_one_lookup_until_it_expires(monkeypatch):
         asked.extend(node_ids)
         return {}
 
-    monkeypatch.setattr(image_routes, "ask_engines", ask_engines)
-    monkeypatch.setattr(image_routes, "LOOKUP_TTL", 0.05)
+    monkeypatch.setattr(image_calls, "ask_engines", ask_engines)
+    monkeypatch.setattr(image_calls, "LOOKUP_TTL", 0.05)
     store, node = memory_store(), Node(id="m", spec=NodeSpec(role="manager"), status=NodeStatus(state="ready"))
     await store.update(lambda tx: [tx.create(obj) for obj in (Cluster(id="c", row_key=new_key()), node)])
     manager = SimpleNamespace(store=store, dispatcher=SimpleNamespace(send=lambda node_id, message: True))
-    routes = image_routes.ImageRoutes(manager, SimpleNamespace(open=None))
+    routes = image_calls.ImageCalls(manager, SimpleNamespace(open=None))
     routes.order(IMAGE, ["a", "b"])
     request = ImageRequest(reference=IMAGE, everywhere=True)
     offers = await asyncio.gather(routes.offer("a", request), routes.offer("b", request))
@@ -56,8 +56,8 @@ async def leader(monkeypatch):
         await until(lambda: not routes._lookups)
         return await routes.offer(node_id, ImageRequest(reference=PINNED, **more))
 
-    monkeypatch.setattr(image_routes, "ask_engines", ask_engines)
-    monkeypatch.setattr(image_routes, "LOOKUP_TTL", 0)
+    monkeypatch.setattr(image_calls, "ask_engines", ask_engines)
+    monkeypatch.setattr(image_calls, "LOOKUP_TTL", 0)
     nodes = [
         Node(
             id=name,
@@ -70,7 +70,7 @@ async def leader(monkeypatch):
     store = memory_store()
     await store.update(lambda tx: [tx.create(obj) for obj in (Cluster(id="c", row_key=new_key()), *nodes)])
     manager = SimpleNamespace(store=store, dispatcher=SimpleNamespace(send=lambda node_id, message: True))
-    routes = image_routes.ImageRoutes(manager, SimpleNamespace(open=None))
+    routes = image_calls.ImageCalls(manager, SimpleNamespace(open=None))
     routes.order(PINNED, NODES)
     yield SimpleNamespace(engines=engines, offer=offer)
     await store.close()

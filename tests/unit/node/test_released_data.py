@@ -23,7 +23,7 @@ from swarm_agent.model.route_messages import RouteTable
 from swarm_agent.model.session import Welcome
 from swarm_agent.model.volume_messages import Marker, MarkerState
 from swarm_agent.model.volumes import Volume
-from swarm_agent.node import backup
+from swarm_agent.node import state_backup
 from swarm_agent.pki import locking
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.files import OsFiles
@@ -99,7 +99,7 @@ def test_every_recorded_release_is_tested_and_has_every_kind(release):
 
 
 def test_a_backup_has_all_objects_with_all_fields(release):
-    view = backup.load(release.backup, release.secret).view
+    view = state_backup.load(release.backup, release.secret).view
     assert stored(view).keys() == release.objects.keys()
     assert lost(release.objects, stored(view)) == []
     assert levels.current(view) == LEVELS[release.name]
@@ -107,7 +107,7 @@ def test_a_backup_has_all_objects_with_all_fields(release):
 
 
 def test_clients_see_what_the_release_showed_them(release):
-    view = backup.load(release.backup, release.secret).view
+    view = state_backup.load(release.backup, release.secret).view
     kinds = [BY_NAME[name] for name in FIRST_KINDS]  # the others are not in Docker's API, and some have a node's id
     shown = {one.id: json.loads(encode(one)) for kind in kinds for one in view.all(kind)}
     assert lost({one["ID"]: one for one in release.facts["api"]}, shown) == []
@@ -147,7 +147,7 @@ def test_a_hosts_state_and_tasks_keep_all_fields(release, role):
 
 @pytest.mark.parametrize("release", WITH_VOLUMES, indirect=True)
 def test_a_volume_stays_open_on_its_owner_and_retired_on_its_former_host(release):
-    [volume] = backup.load(release.backup, release.secret).view.all(Volume)
+    [volume] = state_backup.load(release.backup, release.secret).view.all(Volume)
     owner, former = (VolumeStore(release.unpacked(f"{role}-volumes")) for role in ("manager", "worker"))
     assert owner.marker("ledger") == Marker(volume.id, volume.generation, MarkerState.OPEN)
     assert owner.is_tagged("ledger", owner.marker("ledger"))

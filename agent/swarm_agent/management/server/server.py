@@ -7,10 +7,10 @@
 | POST /v1/renew | members | a new certificate for the same node, with its current role |
 | GET /v1/session | members | WebSocket: the node's session with the dispatcher |
 | GET /v1/stream/ID | members | WebSocket: a byte stream that the leader asked for in the session (engine_streams.py) |
-| POST /v1/image | members | where to get an image from (image_routes.py) |
-| POST /v1/attach… | members | network attachments for plain containers (attachment_routes.py) |
+| POST /v1/image | members | where to get an image from (image_calls.py) |
+| POST /v1/attach… | members | network attachments for plain containers (attachment_calls.py) |
 | GET /v1/engine/NODE | managers | WebSocket: a byte stream to the engine, or agent, of a node (engine_streams.py) |
-| /v1/raft…, /v1/api | managers | manager_routes.py |
+| /v1/raft…, /v1/api | managers | manager_calls.py |
 
 The peer's certificate names its node id and role. Each route checks them (peers.py). A manager that does not lead
 answers 421 with the leader's address.
@@ -48,10 +48,10 @@ from swarm_agent.pki.authority import Identity, identity_of_der, validity
 from swarm_agent.pki.tokens import NEEDED, parse_token
 from swarm_agent.store.tx import Tx
 
-from . import attachment_routes, manager_routes
+from . import attachment_calls, manager_calls
 from .engine_streams import StreamBroker
-from .image_routes import ImageRoutes
-from .manager_routes import API, MAX_API_REQUEST
+from .image_calls import ImageCalls
+from .manager_calls import API, MAX_API_REQUEST
 from .peers import (
     MANAGER,
     SOCKETS,
@@ -96,11 +96,11 @@ class ManagementServer:
         self._server: asyncio.Server | None = None
         self._used: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()  # connections that carried a request
         self.streams = StreamBroker(manager)
-        self.images = ImageRoutes(manager, self.streams)
+        self.images = ImageCalls(manager, self.streams)
         middlewares = [self._mark_used, _audit, _errors_as_json]
         self._app = web.Application(client_max_size=MAX_API_REQUEST, middlewares=middlewares)
         self._app[MANAGER], self._app[SOCKETS] = manager, weakref.WeakSet()
-        self._app.add_routes([*routes, *attachment_routes.routes, *manager_routes.routes])
+        self._app.add_routes([*routes, *attachment_calls.routes, *manager_calls.routes])
         self._app.router.add_get("/v1/stream/{id}", self.streams.accept)
         self._app.router.add_get("/v1/engine/{node}", self.streams.relay)
         self._app.router.add_post(IMAGE, self.images.handle)

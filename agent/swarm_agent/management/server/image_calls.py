@@ -1,7 +1,7 @@
 """POST /v1/image on the leader: a member asks where it can get an image.
 
 A node gets a ticket only for images that its tasks need, now or after a volume's move, or that a manager has ordered
-for it (`ImageRoutes.order`), or of which it must keep a spare.
+for it (`ImageCalls.order`), or of which it must keep a spare.
 
 The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. Only
 managers, or two nodes that agree, can resolve a tag or registry digest. So no single worker can inject an image.
@@ -62,7 +62,7 @@ class Lookup(NamedTuple):
     reason: str = ""  # why none was found, if all nodes were asked
 
 
-class ImageRoutes:
+class ImageCalls:
     """Tracks which nodes have which images, and issues tickets for transfers."""
 
     def __init__(self, manager: ServedManager, streams: StreamBroker) -> None:

@@ -1,0 +1,201 @@
+"""The table of every call that the agent answers itself. All other requests go to the engine.
+
+A call is answered on the host that received it, or from a manager's store (cluster.py), or by both in turn. The
+managers' handlers are given by name, because their modules cost several MiB that few workers ever need.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from swarm_agent.model.objects import Service, Task
+from swarm_agent.node.cluster_node import ClusterNode
+
+from . import archives, engine_volumes, events, execs, images, logs, networks, plain_containers, system, this_node
+from .context import LocalContext, LocalHandler, match
+from .message import Response, Stream
+from .remote import OF_AN_AGENT
+
+Condition = Callable[[ClusterNode, str], bool]
+"""Whether an entry applies to this node and this query string."""
+
+
+async def ask_cluster(context: LocalContext) -> Response:
+    """Let the call's `on_manager` handler answer, here or on the leader."""
+    answer: Response = await importlib.import_module("swarm_agent.api.cluster").answer(context)
+    return answer
+
+
+async def _page(context: LocalContext) -> Response | Stream:
+    # Most hosts never need this module. Import it in a thread to avoid blocking the event loop.
+    ui = await asyncio.to_thread(importlib.import_module, "swarm_agent.api.ui")
+    answer: Response | Stream = await ui.handle(context)
+    return answer
+
+
+def _always(node: ClusterNode, query: str) -> bool:
+    return True
+
+
+def _member(node: ClusterNode, query: str) -> bool:
+    return node.local_state != "inactive"
+
+
+def _manager(node: ClusterNode, query: str) -> bool:
+    return node.is_manager
+
+
+def _cluster_filter(node: ClusterNode, query: str) -> bool:
+    return "is-task" in query or ("network" in query and _member(node, query))
+
+
+class ApiCall(NamedTuple):
+    """Who answers a call."""
+
+    here: LocalHandler = ask_cluster  # on the host that received it
+    on_manager: str = ""  # MODULE.NAME, in this package, of the handler behind `ask_cluster`
+    when: Condition = _always  # if false, the request goes to the engine
+
+
+CALLS: dict[tuple[str, str], ApiCall] = {
+    # This node
+    ("GET", "/_ping"): ApiCall(system.ping),
+    ("HEAD", "/_ping"): ApiCall(system.ping),
+    ("GET", "/version"): ApiCall(system.version),
+    ("GET", "/info"): ApiCall(system.info),
+    ("GET", "/events"): ApiCall(events.open_events, when=_manager),
+    ("POST", "/swarm/init"): ApiCall(this_node.init),
+    ("POST", "/swarm/join"): ApiCall(this_node.join),
+    ("POST", "/swarm/leave"): ApiCall(this_node.leave),
+    ("POST", "/swarm/unlock"): ApiCall(this_node.unlock),
+    # The cluster's objects
+    ("GET", "/swarm"): ApiCall(on_manager="objects.inspect_swarm"),
+    ("POST", "/swarm/update"): ApiCall(on_manager="objects.update_swarm"),
+    ("GET", "/swarm/unlockkey"): ApiCall(on_manager="objects.unlock_key"),
+    ("GET", "/services"): ApiCall(on_manager="objects.list_services"),
+    ("POST", "/services/create"): ApiCall(partial(images.declare, ask_cluster), "objects.create_service"),
+    ("GET", "/services/{id}"): ApiCall(on_manager="objects.inspect_service"),
+    ("POST", "/services/{id}/update"): ApiCall(partial(images.declare, ask_cluster), "objects.update_service"),
+    ("DELETE", "/services/{id}"): ApiCall(on_manager="objects.remove_service"),
+    ("GET", "/services/{id}/logs"): ApiCall(partial(logs.open_logs, Service)),
+    ("GET", "/tasks"): ApiCall(on_manager="objects.list_tasks"),
+    ("GET", "/tasks/{id}"): ApiCall(on_manager="objects.inspect_task"),
+    ("GET", "/tasks/{id}/logs"): ApiCall(partial(logs.open_logs, Task)),
+    ("GET", "/nodes"): ApiCall(on_manager="objects.list_nodes"),
+    ("GET", "/nodes/{id}"): ApiCall(on_manager="objects.inspect_node"),
+    ("POST", "/nodes/{id}/update"): ApiCall(on_manager="objects.update_node"),
+    ("DELETE", "/nodes/{id}"): ApiCall(on_manager="objects.remove_node"),
+    ("GET", "/secrets"): ApiCall(on_manager="objects.list_secrets"),
+    ("POST", "/secrets/create"): ApiCall(on_manager="objects.create_secret"),
+    ("GET", "/secrets/{id}"): ApiCall(on_manager="objects.inspect_secret"),
+    ("POST", "/secrets/{id}/update"): ApiCall(on_manager="objects.update_secret"),
+    ("DELETE", "/secrets/{id}"): ApiCall(on_manager="objects.remove_secret"),
+    ("GET", "/configs"): ApiCall(on_manager="objects.list_configs"),
+    ("POST", "/configs/create"): ApiCall(on_manager="objects.create_config"),
+    ("GET", "/configs/{id}"): ApiCall(on_manager="objects.inspect_config"),
+    ("POST", "/configs/{id}/update"): ApiCall(on_manager="objects.update_config"),
+    ("DELETE", "/configs/{id}"): ApiCall(on_manager="objects.remove_config"),
+    # Calls that concern both cluster and engine
+    ("GET", "/networks"): ApiCall(networks.list_networks, when=_member),
+    ("GET", "/networks/{id}"): ApiCall(networks.inspect, when=_member),
+    ("POST", "/networks/create"): ApiCall(partial(networks.create, ask_cluster), "objects.create_network", _member),
+    ("POST", "/networks/prune"): ApiCall(partial(networks.prune, ask_cluster), "objects.prune_networks", _member),
+    ("DELETE", "/networks/{id}"): ApiCall(partial(networks.remove, ask_cluster), "objects.remove_network", _member),
+    ("POST", "/networks/{id}/connect"): ApiCall(plain_containers.connect, when=_member),
+    ("POST", "/networks/{id}/disconnect"): ApiCall(plain_containers.disconnect, when=_member),
+    ("POST", "/containers/create"): ApiCall(plain_containers.create_container),
+    ("GET", "/containers/json"): ApiCall(plain_containers.list_containers, when=_cluster_filter),
+    ("POST", "/volumes/prune"): ApiCall(engine_volumes.prune, when=_member),
+    ("DELETE", "/volumes/{id}"): ApiCall(engine_volumes.remove, when=_member),
+    ("GET", "/distribution/{path}/json"): ApiCall(images.distribution, when=_manager),
+    # Calls of swarmctl and the web page, which Swarm does not have
+    ("GET", "/swarm-agent/metrics"): ApiCall(this_node.metrics),
+    ("GET", "/swarm-agent/v1/archives/{id}"): ApiCall(archives.download),
+    ("PUT", "/swarm-agent/v1/archives/{id}"): ApiCall(archives.upload),
+    ("GET", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.list_history"),
+    ("POST", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.begin"),
+    ("DELETE", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.forget"),
+    ("POST", "/swarm-agent/v1/deployments/{id}/end"): ApiCall(on_manager="deployments.end"),
+    ("GET", "/swarm-agent/v1/deployments/{id}/services"): ApiCall(on_manager="deployments.list_services"),
+    ("POST", "/swarm-agent/v1/execs/{id}/interrupt"): ApiCall(execs.interrupt),
+    ("GET", "/swarm-agent/v1/explain"): ApiCall(this_node.explain),
+    ("GET", "/swarm-agent/v1/explain/{id}"): ApiCall(on_manager="operations.explain_object"),
+    ("GET", "/swarm-agent/v1/images"): ApiCall(images.list_images),
+    ("GET", "/swarm-agent/v1/images/copies"): ApiCall(on_manager="image_copies.list_copies"),
+    ("POST", "/swarm-agent/v1/images/builds"): ApiCall(images.note_builds),
+    ("POST", "/swarm-agent/v1/images/push"): ApiCall(on_manager="images.push_image"),
+    ("GET", "/swarm-agent/v1/level"): ApiCall(this_node.level),
+    ("GET", "/swarm-agent/v1/losses"): ApiCall(on_manager="losses.report"),
+    ("GET", "/swarm-agent/v1/losses/{id}"): ApiCall(on_manager="losses.report"),
+    ("POST", "/swarm-agent/v1/managers"): ApiCall(this_node.try_managers),
+    ("GET", "/swarm-agent/v1/members"): ApiCall(this_node.members),
+    ("GET", "/swarm-agent/v1/mesh"): ApiCall(this_node.mesh),
+    ("GET", "/swarm-agent/v1/notifications"): ApiCall(on_manager="notifications.list_receivers"),
+    ("POST", "/swarm-agent/v1/notifications/test"): ApiCall(on_manager="notifications.send_test"),
+    ("GET", "/swarm-agent/v1/overlaps"): ApiCall(networks.list_overlaps),
+    ("GET", "/swarm-agent/v1/page-tokens"): ApiCall(on_manager="operations.list_tokens"),
+    ("POST", "/swarm-agent/v1/page-tokens"): ApiCall(on_manager="operations.create_token"),
+    ("DELETE", "/swarm-agent/v1/page-tokens/{id}"): ApiCall(on_manager="operations.remove_token"),
+    ("POST", "/swarm-agent/v1/rebalance"): ApiCall(on_manager="operations.rebalance"),
+    ("GET", "/swarm-agent/v1/handover/{id}"): ApiCall(on_manager="backups.handover"),
+    ("GET", "/swarm-agent/v1/recovery/{id}"): ApiCall(on_manager="backups.recovery"),
+    ("POST", "/swarm-agent/v1/restore"): ApiCall(this_node.restore),
+    ("POST", "/swarm-agent/v1/retired/{id}/revive"): ApiCall(on_manager="deployments.revive"),
+    ("GET", "/swarm-agent/v1/routes"): ApiCall(on_manager="http_routes.list_routes"),
+    ("GET", "/swarm-agent/v1/routes/ca"): ApiCall(on_manager="http_routes.local_root"),
+    ("POST", "/swarm-agent/v1/routes/{id}/renew"): ApiCall(on_manager="http_routes.renew"),
+    ("POST", "/swarm-agent/v1/runs"): ApiCall(on_manager="runs.create"),
+    ("POST", "/swarm-agent/v1/runs/{id}/renew"): ApiCall(on_manager="runs.renew"),
+    ("POST", "/swarm-agent/v1/runs/{id}/start"): ApiCall(on_manager="runs.start"),
+    ("GET", "/swarm-agent/v1/samples"): ApiCall(this_node.samples),
+    ("POST", "/swarm-agent/v1/services/{id}/pause"): ApiCall(on_manager="operations.pause_update"),
+    ("POST", "/swarm-agent/v1/services/{id}/continue"): ApiCall(on_manager="operations.continue_update"),
+    ("POST", "/swarm-agent/v1/snapshot"): ApiCall(this_node.snapshot),
+    ("POST", "/swarm-agent/v1/state-backups"): ApiCall(on_manager="backups.plan_state"),
+    ("GET", "/swarm-agent/v1/traffic/{id}"): ApiCall(this_node.traffic),
+    ("GET", "/swarm-agent/v1/ui/{path}"): ApiCall(_page),
+    ("POST", "/swarm-agent/v1/validate"): ApiCall(on_manager="validation.validate"),
+    ("GET", "/swarm-agent/v1/volume-hosts/{id}"): ApiCall(engine_volumes.hosts),
+    ("GET", "/swarm-agent/v1/volumes/{id}/backups"): ApiCall(on_manager="backups.inspect"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/backups"): ApiCall(on_manager="backups.back_up"),
+    ("DELETE", "/swarm-agent/v1/volumes/{id}/backups"): ApiCall(on_manager="backups.cancel"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/backups/refresh"): ApiCall(on_manager="backups.refresh"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/restore"): ApiCall(on_manager="backups.restore"),
+    ("GET", "/swarm-agent/v1/volume-warnings"): ApiCall(on_manager="volumes.list_warnings"),
+    ("GET", "/swarm-agent/v1/volumes"): ApiCall(on_manager="volumes.list_volumes"),
+    ("GET", "/swarm-agent/v1/volumes/{id}"): ApiCall(on_manager="volumes.inspect"),
+    ("DELETE", "/swarm-agent/v1/volumes/{id}"): ApiCall(on_manager="volumes.remove"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/adopt"): ApiCall(on_manager="volumes.adopt"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/move"): ApiCall(on_manager="volumes.move"),
+    ("DELETE", "/swarm-agent/v1/volumes/{id}/move"): ApiCall(on_manager="volumes.cancel_move"),
+}
+"""By method and path. `{id}` stands for one part of the path, and `{path}` for one or more."""
+
+UPLOADS = (archives.upload,)
+"""The handlers that read a body of any size themselves."""
+
+_SPANNING = [(method, path.partition("{path}"), found) for (method, path), found in CALLS.items() if "{path}" in path]
+
+_OF_THE_CLUSTER = {path.split("/")[1] for (_, path), found in CALLS.items() if found.here is ask_cluster}
+"""First parts of paths that the engine never gets. It would answer an unknown call there as its own swarm mode."""
+
+
+def handler_for(node: ClusterNode, method: str, path: str, query: str) -> tuple[LocalHandler, str] | None:
+    """Return a request's handler and search term, or None if it goes to the engine. `path` has no version prefix."""
+    if found := find(method, path):
+        return (found[0].here, found[1]) if found[0].when(node, query) else None
+    if OF_AN_AGENT.fullmatch(path):
+        return None
+    return (ask_cluster, "") if path.removeprefix("/").partition("/")[0] in _OF_THE_CLUSTER else None
+
+
+def find(method: str, path: str) -> tuple[ApiCall, str] | None:
+    """Return a call's entry and the search term in its path."""
+    for wanted, (before, _, after), found in _SPANNING:
+        if method == wanted and path.startswith(before) and path.removeprefix(before).endswith(after):
+            return found, path.removeprefix(before).removesuffix(after)
+    return match(CALLS, method, path)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from swarm_agent import activation, audit
+from swarm_agent.api.calls import handle
 from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
 from swarm_agent.api.listener import ListenError, listening
@@ -57,8 +58,6 @@ def log_pending_tasks() -> None:
 
 async def serve_forwarded(manager: ManagerRole, data: bytes, via: str) -> bytes:
     """Carry out an API request that another manager (`via`) forwards to this one."""
-    from swarm_agent.api.cluster import handle
-
     request = msgspec.msgpack.decode(data, type=Request)
     response = await handle(manager, request)
     audit.record(request.method, request.path, request.caller, status=response.status, body=request.body, via=via)

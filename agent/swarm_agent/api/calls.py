@@ -10,15 +10,19 @@ import asyncio
 import importlib
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
+from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.node.cluster_node import ClusterNode
 
 from . import archives, engine_volumes, events, execs, images, logs, networks, plain_containers, system, this_node
 from .context import LocalContext, LocalHandler, match
-from .message import Response, Stream
+from .message import Request, Response, Stream
 from .remote import OF_AN_AGENT
+
+if TYPE_CHECKING:
+    from swarm_agent.node.manager_role import ManagerRole
 
 Condition = Callable[[ClusterNode, str], bool]
 """Whether an entry applies to this node and this query string."""
@@ -26,8 +30,21 @@ Condition = Callable[[ClusterNode, str], bool]
 
 async def ask_cluster(context: LocalContext) -> Response:
     """Let the call's `on_manager` handler answer, here or on the leader."""
-    answer: Response = await importlib.import_module("swarm_agent.api.cluster").answer(context)
-    return answer
+    from . import cluster
+
+    return await cluster.answer(context, *_on_manager(context.request))
+
+
+async def handle(manager: ManagerRole | ClusterError, request: Request) -> Response:
+    """Answer from this manager's store, as the leader does with a forwarded request."""
+    from . import cluster
+
+    return await cluster.handle(manager, request, *_on_manager(request))
+
+
+def _on_manager(request: Request) -> tuple[str, str]:
+    found = find(request.method, request.path)
+    return (found[0].on_manager, found[1]) if found else ("", "")
 
 
 async def _page(context: LocalContext) -> Response | Stream:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 import re
+from functools import cache
 
 import msgspec
 from msgspec.structs import replace
@@ -20,7 +21,7 @@ from swarm_agent.model.errors import ClusterError, Forbidden
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.node.manager_role import ManagerRole
 
-from . import calls, images
+from . import images
 from .context import Context, Handler, LocalContext
 from .engine_queries import EngineClient
 from .message import Request, Response, error_response, failure
@@ -33,37 +34,33 @@ TIMEOUT_TEXT = "rpc error: code = DeadlineExceeded desc = context deadline excee
 _SERVICE_CHANGE = re.compile(r"/services/(?:create|[^/]+/update)")
 
 
-def _load(name: str) -> Handler:
+@cache
+def load(name: str) -> Handler:
     module, _, attribute = name.partition(".")
     handler: Handler = getattr(importlib.import_module(f"swarm_agent.api.{module}"), attribute)
     return handler
 
 
-HANDLERS = {route.on_manager: _load(route.on_manager) for route in calls.CALLS.values() if route.on_manager}
-
-
-async def handle(manager: ManagerRole | ClusterError, request: Request) -> Response:
-    """Handle a request on a manager's store. Failures become error responses. Unknown paths get 404."""
-    found = calls.find(request.method, request.path)
-    if found is None or not found[0].on_manager:
+async def handle(manager: ManagerRole | ClusterError, request: Request, name: str, term: str) -> Response:
+    """Handle a request on a manager's store. Failures become error responses. Without a handler's name: 404."""
+    if not name:
         return error_response(404, "page not found")
-    handler, term = HANDLERS[found[0].on_manager], found[1]
     try:
         async with asyncio.timeout(TIMEOUT):
-            return await handler(Context(request, term, manager))
+            return await load(name)(Context(request, term, manager))
     except TimeoutError:
         return error_response(500, TIMEOUT_TEXT)
     except Exception as error:
         return failure(request, error)
 
 
-async def answer(context: LocalContext) -> Response:
+async def answer(context: LocalContext, name: str, term: str) -> Response:
     """Handle a request from the front door, here or on the leader. Raises ClusterError."""
     node, request = context.node, context.request
     try:
         manager = node.manager()
     except ClusterError as absence:
-        return await handle(absence, request)
+        return await handle(absence, request, name, term)
     if request.method == "POST" and _SERVICE_CHANGE.fullmatch(request.path):
         request = await _resolve_host_networks(manager, context.engine, request)
     elif request.path == images.PUSH:
@@ -71,7 +68,7 @@ async def answer(context: LocalContext) -> Response:
     if request.method != "GET" and not manager.is_leader:
         answered = await node.ask_leader(msgspec.msgpack.encode(request))
         return msgspec.msgpack.decode(answered, type=Response)
-    return await handle(manager, request)
+    return await handle(manager, request, name, term)
 
 
 async def _resolve_host_networks(manager: ManagerRole, engine: EngineClient, request: Request) -> Request:

@@ -18,7 +18,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from swarm_agent.api.cluster import handle
+from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.certificates import CertificateHolder

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import pytest
 
 from swarm_agent.api import calls
-from swarm_agent.api.cluster import HANDLERS
+from swarm_agent.api.cluster import load
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Service, Task, TaskStatus, Version
 from swarm_agent.model.specs import TaskSpec
@@ -40,7 +40,7 @@ def test_every_route_is_found_and_has_its_handler() -> None:
         term = "term" if "{id}" in path else "a/b" if "{path}" in path else ""
         assert calls.find(method, path.format(id=term, path=term)) == (route, term), f"{method} {path}"
         asks = calls.ask_cluster in (route.here, *getattr(route.here, "args", ()))
-        assert asks == callable(HANDLERS.get(route.on_manager)), f"{method} {path}"
+        assert asks == callable(route.on_manager and load(route.on_manager)), f"{method} {path}"
 
 
 @pytest.mark.parametrize("path", ["/swarm/new", "/services/web/new", "/configs/a/b/c", "/swarm-agent/v2/new"])

@@ -10,7 +10,7 @@ import msgspec
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from swarm_agent.api.cluster import handle
+from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.model.objects import Cluster, Network, Node, Secret, Service

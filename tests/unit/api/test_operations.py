@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from swarm_agent.api import operations
-from swarm_agent.api.cluster import handle
+from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request, Response
 from swarm_agent.manager.explain import explain
 from swarm_agent.manager.scheduler.core import SchedulerCore

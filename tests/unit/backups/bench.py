@@ -6,7 +6,7 @@ import random
 
 from msgspec.structs import replace
 
-from swarm_agent.api.cluster import handle
+from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.backups.loop import BackupLoop

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from swarm_agent.api.cluster import handle
+from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.model.objects import Service
 from tests.unit.node.whole_node import init_request

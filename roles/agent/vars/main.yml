@@ -44,11 +44,11 @@ agent_unit: |
   Environment=SSL_CERT_FILE=/dev/null
 
   # The agent configures networks and /proc/sys, enters containers' network namespaces, writes their resolv.conf,
-  # sets the owners of secret files, and listens on port 53.
+  # sets the owners of secret files, listens on port 53, and ends commands in containers.
   CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SYS_ADMIN CAP_SYS_PTRACE
-  CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE
+  CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_KILL
   # rsync and restic copy volumes with their setuid bits, file capabilities and device files.
-  CapabilityBoundingSet=CAP_DAC_READ_SEARCH CAP_FSETID CAP_SETFCAP CAP_MKNOD CAP_KILL
+  CapabilityBoundingSet=CAP_FSETID CAP_SETFCAP CAP_MKNOD
   # The receiving rsync is confined to its folder.
   CapabilityBoundingSet=CAP_SYS_CHROOT CAP_SETGID
   NoNewPrivileges=yes

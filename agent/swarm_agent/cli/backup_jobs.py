@@ -11,7 +11,7 @@ from rich.console import Console
 
 from swarm_agent.model.backup_api import BUSY
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.words import counted, size_text
+from swarm_agent.model.words import age_text, size_text
 
 from .client import Agent, CommandError
 
@@ -91,11 +91,7 @@ def moment(stamp: str) -> str:
 
 
 def age(stamp: str) -> str:
-    seconds = max(0, (time.time_ns() - parse_rfc3339(stamp)) // SECOND)
-    for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
-        if seconds >= 2 * length:
-            return counted(seconds // length, unit)
-    return counted(seconds, "second")
+    return age_text((time.time_ns() - parse_rfc3339(stamp)) // SECOND)
 
 
 def described(snapshot: Json) -> str:

@@ -136,5 +136,5 @@ def _carry_out(agent: Agent, console: Console, lost: str, entry: Json) -> None:
             _check_still_lost(agent, lost, entry)
     adopted = agent.json(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Empty": True, "Force": True})
     settled(agent, name, adopted["Generation"])
-    advice = f"; load the file `dump` of volume {_dump_volume(entry)} into it" if snapshot else ""
+    advice = f"; load the file `dump` of volume {_dump_volume(entry)}, unless replicas refill it" if snapshot else ""
     console.print(f"{name}: starts empty on {host}{advice}", soft_wrap=True)

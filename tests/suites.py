@@ -25,7 +25,9 @@ ROWS = (
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
-    ("tests/unit/backups/test_restic.py", "deep"),  # downloads two releases of restic
+    # They download two releases of restic.
+    ("tests/unit/backups/test_restic.py", "deep"),
+    ("tests/unit/backups/test_cluster_repository.py", "deep"),
     ("tests/unit/volumes/test_rounds.py", "deep"),  # downloads the oldest rsync
     # They download Pebble.
     ("tests/unit/routes/test_acme*.py", "deep"),

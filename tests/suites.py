@@ -36,7 +36,7 @@ ROWS = (
     ("tests/unit/network/test_plan_properties.py", "test"),
     ("tests/unit/*", "check"),
     ("tests/sim/*", "test"),
-    # One journey for each promise of the README.
+    # The main journeys.
     ("tests/lab/test_story.py", "test"),  # `swarm deploy` over ssh, HTTPS, a move, a restore, a lost host or leader
     ("tests/compat/test_tutorial.py", "test"),  # the docker CLI
     ("tests/lab/test_acme.py", "test"),

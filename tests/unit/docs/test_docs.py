@@ -87,6 +87,16 @@ def test_the_references_of_commands_and_settings_are_current() -> None:
     assert done.returncode == 0, "write them anew: make reference"
 
 
+def test_the_reference_of_labels_is_current_and_has_the_labels_of_the_code():
+    done = subprocess.run([sys.executable, str(ROOT / "docs" / "labels.py"), "--check"], check=False)
+    assert done.returncode == 0, "write it anew: make reference"
+    sources = ("agent/swarm_agent", "collections/swarm/cluster/plugins/module_utils", "controller")
+    code = "".join(file.read_text() for folder in sources for file in (ROOT / folder).rglob("*.py"))
+    used = set(re.findall(r'(?<!getLogger\()"(swarm(?:\.[a-z_]+)+)"', code))
+    first_cells = " ".join(re.findall(r"^\|(.*?)\|", (ROOT / "docs/guide/labels.md").read_text(), re.MULTILINE))
+    assert set(re.findall(r"`([a-z_.]+)`", first_cells)) == used
+
+
 def test_the_table_of_clients_lists_the_tested_versions() -> None:
     text = (ROOT / "docs" / "guide" / "compatibility.md").read_text()
     table = text.partition("| Client | Version |\n| --- | --- |\n")[2].partition("\n\n")[0]

@@ -22,6 +22,7 @@ from .session import Session
 ON_HOSTS_ONLY = {
     "dns": "it asks that host's DNS server",
     "snapshot restore": "that host's agent reads the file",
+    "state restore": "that host's agent reads the file",
     "state pack": "it reads that host's disk",
     "state fetch": "it runs that host's restic",
 }

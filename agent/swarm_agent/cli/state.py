@@ -1,7 +1,8 @@
-"""State backups: the cluster saves its services, secrets and certificates to a restic repository, on a schedule.
+"""State backups: the cluster saves its services, secrets and certificates on a schedule, or to a file.
 
     swarmctl state set --repository cluster --password SECRET
     swarmctl state backups
+    swarmctl state save --key-file /root/backup.key cluster.state
 
 Keep a copy of the password outside the cluster. restore.yml rebuilds a lost cluster from such a backup."""
 
@@ -18,13 +19,13 @@ from swarm_agent.model.errors import ClusterError
 from . import backup as volume_backups
 from . import backup_jobs as jobs
 from .client import Agent, CommandError, Commands, add_command, add_group, add_json
-from .state_file import VARIABLE, inspect, secret_of, show
+from .state_file import VARIABLE, add_actions, inspect, secret_of, show
 
 PLAN = "/swarm-agent/v1/state-backups"
 
 
 def add_commands(commands: Commands) -> None:
-    actions = add_group(commands, "state", "back up the cluster's state on a schedule", __doc__)
+    actions = add_group(commands, "state", "back up and restore the cluster's state", __doc__)
     parser = add_command(actions, "set", set_plan, "turn state backups on, or change them")
     parser.add_argument("--repository", required=True, help="cluster, s3:URL, sftp://USER@HOST/PATH or /FOLDER")
     parser.add_argument("--password", required=True, metavar="SECRET", help="the name of the secret with the password")
@@ -36,6 +37,7 @@ def add_commands(commands: Commands) -> None:
     either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
     either.add_argument("--cancel", action="store_true", help="end the running state backup instead")
     add_json(add_command(actions, "backups", backups, "list the state backups"))
+    add_actions(actions)
     parser = add_command(actions, "pack", pack, "put this host's copy of the state backups into a file")
     parser.add_argument("file", type=Path, metavar="FILE")
     parser = add_command(actions, "fetch", fetch, "write a state backup to a file, without a cluster")
@@ -88,7 +90,7 @@ def pack(agent: Agent, console: Console, file: Path) -> None:
 def fetch(
     console: Console, file: Path, sources: list[str], wanted: str, key_file: Path | None, access_file: Path | None
 ) -> None:
-    """Write the newest state backup of all sources to FILE, for `snapshot restore`."""
+    """Write the newest state backup of all sources to FILE, for `state restore`."""
     from swarm_agent.backups import state_files  # only hosts can import it
 
     password = secret_of(key_file).strip()

@@ -1,11 +1,4 @@
-"""`swarmctl snapshot save|check|restore FILE`: the cluster's state in an encrypted file.
-
-    swarmctl snapshot save --key-file /root/backup.key cluster.snapshot
-    swarmctl snapshot check --key-file /root/backup.key cluster.snapshot
-    swarmctl snapshot restore --key-file /root/backup.key cluster.snapshot
-
-The secret comes from a key file, the variable SWARMCTL_PASSPHRASE, or a prompt. `save` writes a temporary file and
-verifies it before renaming it to FILE."""
+"""`swarmctl state save|check|restore FILE`: a state backup in an encrypted file."""
 
 from __future__ import annotations
 
@@ -27,8 +20,12 @@ VARIABLE = "SWARMCTL_PASSPHRASE"
 
 
 def add_commands(commands: Commands) -> None:
-    actions = add_group(commands, "snapshot", "save, check and restore the cluster's state", __doc__)
-    saving = add_command(actions, "save", save, "save the state of the running cluster (managers only)")
+    summary = "the earlier name of `state save`, `check` and `restore`"
+    add_actions(add_group(commands, "snapshot", summary, f"This is {summary}."))
+
+
+def add_actions(actions: Commands) -> None:
+    saving = add_command(actions, "save", save, "write a state backup to a file (managers only)")
     checking = add_command(actions, "check", check, "verify a file and show what it holds")
     restoring = add_command(actions, "restore", restore, "restore the cluster on a host that is in no cluster")
     for action in (saving, checking, restoring):
@@ -39,7 +36,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def save(agent: Agent, console: Console, file: Path, key_file: Path | None) -> None:
-    """Download the snapshot to a temporary file, verify it, and rename it."""
+    """Download a state backup to a temporary file, verify it, and rename it."""
     secret = secret_of(key_file, confirm=True)
     partial = file.with_name(file.name + ".partial")
     try:
@@ -103,7 +100,7 @@ def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:
 
 
 def show(path: Path, head: ArchiveHead, counts: dict[str, int], console: Console) -> None:
-    """Print a summary of a valid snapshot."""
+    """Print a summary of a valid state backup."""
     table = plain_table()
     table.add_row("file", f"{path} ({path.stat().st_size} bytes)")
     table.add_row("cluster", head.cluster_id)
@@ -123,7 +120,7 @@ def secret_of(key_file: Path | None, *, confirm: bool = False) -> bytes:
     if VARIABLE in os.environ:
         return os.environ[VARIABLE].encode()
     try:
-        secret = getpass.getpass("Passphrase of the snapshot: ")
+        secret = getpass.getpass("Passphrase of the state backup: ")
         if confirm and getpass.getpass("Again: ") != secret:
             raise CommandError("the two passphrases differ")
     except EOFError:

@@ -76,7 +76,7 @@ def upgrade(
 ) -> None:
     """Install this command's version of the agent on all hosts, one at a time. Containers keep running.
 
-    Upgrade the command itself first, and make a backup with `swarm snapshot save`.
+    Upgrade the command itself first, and make a state backup with `swarm state save`.
     """
     with operate(chosen(options), output, f"upgrading to {__version__}") as operation:
         servers = operation.servers()

@@ -1,4 +1,4 @@
-"""`swarmctl snapshot save` writes the target file only if the snapshot is complete and readable."""
+"""`swarmctl state save` writes the target file only if the state backup is complete and readable."""
 
 import http.server
 import socketserver
@@ -69,7 +69,7 @@ def passphrase(monkeypatch):
 
 def test_a_valid_snapshot_is_saved_with_mode_0600(serve, content, tmp_path, capsys):
     target = tmp_path / "saved"
-    main(["--socket", serve(content), "snapshot", "save", str(target)])
+    main(["--socket", serve(content), "state", "save", str(target)])
     assert target.read_bytes() == content and target.stat().st_mode & 0o777 == 0o600
     assert "1 cluster" in capsys.readouterr().out
 
@@ -92,7 +92,7 @@ def test_a_failed_save_keeps_the_existing_file(serve, content, tmp_path, kind):
 
 def test_check_needs_no_agent(content, tmp_path, capsys):
     (tmp_path / "saved").write_bytes(content)
-    main(["--socket", "/nowhere", "snapshot", "check", str(tmp_path / "saved")])
+    main(["--socket", "/nowhere", "state", "check", str(tmp_path / "saved")])
     assert "by host1" in capsys.readouterr().out
 
 

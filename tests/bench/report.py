@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from html import escape
 from pathlib import Path
 
+from swarm_agent import __version__
+
 from .rows import IMPORTANT, sentence
 
 OURS, SWARM = "ours", "Swarm"
@@ -159,7 +161,7 @@ ratio compares the medians: below 1, this project is faster (for rates and throu
 
 ![The ratios of these rows](docker-swarm.svg)
 
-Command: `make bench`, {rounds} rounds on {date}, against {engine}.
+Command: `make bench`, {rounds} rounds on {date}: version {__version__} against {engine}.
 Machine: {machine()}. It runs all hosts, both systems and the client.
 Load average at the start of each round: {loads}.
 {reasons}

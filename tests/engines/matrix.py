@@ -20,6 +20,7 @@ from collections.abc import Iterable
 
 import pytest
 
+from swarm_agent import __version__
 from tests.support.labkit import ROOT, run
 
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST  # isort: skip (labkit finds it)
@@ -76,7 +77,7 @@ def write(page: str, cells: Cells) -> str:
     """The page with these cells in its table."""
     if BEGIN not in page or END not in page:
         raise ValueError(f"{PAGE.name} lacks the lines {BEGIN} and {END}, between which the table belongs")
-    table = [["", *ENGINES], ["---"] * (len(ENGINES) + 1)]
+    table = [[f"Agent {__version__}", *ENGINES], ["---"] * (len(ENGINES) + 1)]
     table += [[row, *(found.get(engine) or "?" for engine in ENGINES)] for row, found in cells.items()]
     text = "\n".join(f"| {' | '.join(line)} |" for line in table)
     return f"{page.partition(BEGIN)[0]}{BEGIN}\n{text}\n{END}{page.partition(END)[2]}"

@@ -42,8 +42,8 @@ def test_no_name_has_disappeared(reader):
 
 
 def test_the_agent_still_answers_every_route():
-    calls = [line.replace("{id}", "x").replace("{path}", "x").split()[1:] for line in released("route")]
-    assert sorted(call for call in calls if calls.find(*call) is None) == []
+    offered = [line.replace("{id}", "x").replace("{path}", "x").split()[1:] for line in released("route")]
+    assert sorted(call for call in offered if calls.find(*call) is None) == []
 
 
 async def test_a_manager_still_serves_every_metric(hosts):

@@ -10,6 +10,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
+from swarm_agent.manager.images import safety
 from swarm_agent.model.deployments import ABANDONED, KEPT, LISTED, Deployment, KeptService, Retired
 from swarm_agent.model.objects import Network, NetworkAttachment, Secret, Service, Task, TaskStatus
 from swarm_agent.model.states import TaskState
@@ -59,12 +60,13 @@ class Shop:
 
 @pytest.fixture
 def shop(upgraded, tmp_path, monkeypatch, capsys):
-    """No task runs here, so each service counts as ready, and each image as present."""
+    """No task runs here, so each service counts as ready, and each image as present on two hosts."""
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.setattr(Watch, "status", lambda *_: Status(READY, ""))
     monkeypatch.setattr("ansible_collections.swarm.cluster.plugins.module_utils.deployment.run.SETTLE_SECONDS", 0)
+    monkeypatch.setattr(safety, "_state", lambda *_: (safety.CopyState.SAFE, ""))
     monkeypatch.setattr(rollback, "is_available", lambda _client, image: image != "web:lost")
     return Shop(upgraded, tmp_path / "shop", capsys)
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from swarm_agent.api import calls
 from swarm_agent.node import metrics
 from tests.releases import names
 from tests.unit.node.whole_node import hosts, init_request

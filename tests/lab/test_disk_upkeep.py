@@ -5,6 +5,7 @@ import contextlib
 import io
 import json
 import os
+import re
 import subprocess
 import tarfile
 import time
@@ -13,13 +14,15 @@ import pytest
 
 from swarm_agent.images import cleanup, upkeep
 from swarm_agent.images.disks import short_disks
+from swarm_agent.images.inventory import list_images
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.image_copies import ImageOrders, key_of
 from swarm_agent.model.images import BuildNote
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.log_limit import OPTIONS, LogLimit
+from tests.support import programs
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
-from tests.support.waiting import until
+from tests.support.waiting import eventually, until
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
 
@@ -109,6 +112,46 @@ async def test_a_pull_is_the_clusters_unless_the_owner_had_that_name(host):
         async with host.sharing.pulling(name):
             image = await host.build(name, name[:3])
     assert list(host.sharing.arrivals.known) == [image]
+
+
+@pytest.fixture
+def registry(engine, tmp_path):
+    """Debian's registry on the engine's own loopback."""
+    settings = {
+        "version": "0.1",
+        "log": {"level": "error"},
+        "storage": {"inmemory": {}},
+        "http": {"addr": "127.0.0.1:5000"},
+    }
+    (tmp_path / "registry.yml").write_text(json.dumps(settings))
+    program = programs.from_debian("docker-registry", "usr/bin/docker-registry", "bookworm")
+    inside = ["nsenter", f"--net=/run/netns/{engine.namespace}"]
+    with subprocess.Popen([*inside, program, "serve", tmp_path / "registry.yml"], stdout=subprocess.DEVNULL) as server:
+        try:
+            eventually(lambda: ":5000" in subprocess.check_output([*inside, "ss", "-ltn"], text=True))
+            yield "127.0.0.1:5000"
+        finally:
+            server.kill()
+
+
+@pytest.mark.parametrize("pinned", [False, True])
+@pytest.mark.parametrize("owner_too", [False, True])
+async def test_an_image_from_two_repositories_goes_unless_one_pull_was_the_owners(
+    host, engine, registry, pinned, owner_too
+):
+    """Teams promote an image from one repository to the next."""
+    tags = [f"{registry}/{name}:1" for name in ("staging", "production")]
+    image = await host.build(tags[0], f"promoted-{pinned}-{owner_too}")
+    engine.docker("tag", *tags)
+    digests = [re.search(r"sha256:\w+", engine.docker("push", tag))[0] for tag in tags]
+    engine.docker("rmi", "--force", image)
+    for tag, digest in zip(tags, digests, strict=True):
+        name = f"{tag}@{digest}" if pinned else tag
+        async with contextlib.nullcontext() if owner_too and tag == tags[0] else host.sharing.pulling(name):
+            engine.docker("pull", name)
+    cleaner, later = cleanup.ImageCleaner(host.api, host.sharing.arrivals), time.time() + 2 * cleanup.FRESH
+    await cleaner.sweep(await list_images(host.api), cleanup.Retention((), 0), later, at_once=True)
+    assert (image in engine.docker("images", "-aq", "--no-trunc").split()) == owner_too
 
 
 async def test_spares_share_layers_and_follow_the_orders(host):

@@ -14,7 +14,7 @@ import msgspec
 from swarm_agent.engine import EngineHttp
 from swarm_agent.pki.files import write_private
 
-from .references import ImageInfo, find
+from .references import ImageInfo, find, repository
 
 log = logging.getLogger(__name__)
 
@@ -33,6 +33,7 @@ class Arrival(msgspec.Struct):
     came: float = 0.0  # of a build: when a deployment last named it
     served: bool = False  # it has been in use since it came
     stage_of: str = ""  # the id of the last build that used this stage
+    earlier_sources: set[str] = set()  # the other repositories from which the cluster has pulled it
 
 
 class Arrivals:
@@ -59,6 +60,7 @@ class Arrivals:
     def add(self, image: str, arrival: Arrival) -> None:
         if earlier := self.known.get(image):
             arrival.earlier_tags |= {earlier.tag, *earlier.earlier_tags}
+            arrival.earlier_sources |= {repository(earlier.reference), *earlier.earlier_sources}
         self.known[image] = arrival
         self.save()
 

@@ -59,7 +59,7 @@ def is_adopted(info: ImageInfo, arrival: Arrival) -> bool:
     if any(tag not in ours and not tag.startswith(BUILDS) for tag in info.repo_tags or ()):
         return True
     sources = {repository(it) for it in info.repo_digests or () if digest_in(it) != info.id}
-    return bool(sources - {repository(arrival.reference)})
+    return bool(sources - {repository(arrival.reference), *arrival.earlier_sources})
 
 
 class ImageCleaner:
@@ -92,7 +92,10 @@ class ImageCleaner:
     async def _remove(self, info: ImageInfo, arrival: Arrival) -> None:
         """The engine deletes an image with its last name, and with it the classic builder's cache of its steps."""
         tags, adopted = info.repo_tags or [], is_adopted(info, arrival)
-        for name in [it for it in tags if it.startswith(BUILDS)] if adopted else (*tags[1:], info.id):
+        first, *others = [*tags, *(info.repo_digests or ())] or [info.id]
+        # By id, the engine refuses an image that has two tags, or names in two repositories.
+        surplus = [it for it in others if it in tags or repository(it) != repository(first)]
+        for name in [it for it in tags if it.startswith(BUILDS)] if adopted else (*surplus, info.id):
             try:
                 await self._engine.ask("DELETE", f"/images/{name}")
             except EngineRefusal as error:

@@ -197,9 +197,8 @@ class SessionClient:
             self._receive(received, self._node.state.reach(address))
 
     def _welcome(self, message: Welcome) -> None:
-        self._interval = message.heartbeat
-        if self._level != message.level:
-            self._level = message.level
+        if (self._interval, self._level) != (message.heartbeat, message.level):
+            self._interval, self._level = message.heartbeat, message.level
             self._news.pending.set()
         self._last_error, self._hints = "", []
         if not self.connected.is_set():
@@ -211,9 +210,9 @@ class SessionClient:
         was_dead, led = self._is_dead(address), self._node.leader_by_raft()
         await self.connected.wait()
         loop = asyncio.get_running_loop()
-        next_beat = loop.time() + self._interval
+        last_beat = loop.time()
         while True:
-            await is_set_within(self._news.pending, next_beat - loop.time())
+            await is_set_within(self._news.pending, last_beat + self._interval - loop.time())
             self._news.pending.clear()
             if not was_dead and self._is_dead(address):
                 log.info("closing the session with %s: gossip reports it as dead", address)
@@ -227,9 +226,9 @@ class SessionClient:
                 await self._post(socket, report)
             if updates := self._news.take_statuses():
                 await self._post(socket, Statuses(updates=updates))
-            if loop.time() >= next_beat:
+            if loop.time() >= last_beat + self._interval:
                 await self._post(socket, Heartbeat())
-                next_beat = loop.time() + self._interval
+                last_beat = loop.time()
 
     def _describe(self) -> Describe:
         own = self._describer

@@ -107,6 +107,19 @@ def test_a_longer_heartbeat_period_is_sent_to_nodes_and_extends_the_timeout() ->
     simulate(scenario)
 
 
+def test_a_shorter_heartbeat_period_counts_silence_from_the_change():
+    async def scenario(world):
+        await world.join()
+        spec = world.store.view().cluster().spec
+        for period, wait, state in ((120, 20, "ready"), (5, 2.5, "ready"), (5, 2, "down")):
+            dispatcher = replace(spec.dispatcher, heartbeat_period=period * SECOND)
+            await world.change(Cluster, "cluster", spec=replace(spec, dispatcher=dispatcher))
+            await asyncio.sleep(wait)
+            assert world.node().status.state == state
+
+    simulate(scenario)
+
+
 def test_a_pause_of_the_leader_does_not_count_as_silence_of_nodes() -> None:
     nodes = Liveness(5.0)
     nodes.heartbeat("n", 0.0)

@@ -4,6 +4,8 @@ import asyncio
 import gc
 import logging
 import random
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -84,6 +86,16 @@ async def test_a_session_is_closed_when_raft_has_another_leader(two, session, kn
     known.leader = two[1].address
     await until(lambda: known.states[:3] == [True, False, True])
     assert f"closing the session with {two[0].address}: {two[1].address} is now the leader" in caplog.text
+
+
+async def test_a_shorter_heartbeat_period_ends_the_wait_for_the_next_beat(session, monkeypatch):
+    sent = AsyncMock(wraps=session._post)
+    monkeypatch.setattr(session, "_post", sent)
+    session._welcome(SimpleNamespace(heartbeat=3600, level=session._level))
+    await asyncio.sleep(1.5)  # past the beat that the former period has planned
+    sent.reset_mock()
+    session._welcome(SimpleNamespace(heartbeat=0.1, level=session._level))
+    await until(lambda: sent.call_count >= 2)
 
 
 async def test_dead_managers_are_tried_last_and_the_raft_leader_first(two, session, known):

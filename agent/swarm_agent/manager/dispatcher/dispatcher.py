@@ -179,7 +179,7 @@ class Dispatcher(SingleLoop):
                     session.outbox.mark_file(change.kind, change.id)
             elif change.kind is Cluster:
                 everybody = True
-                self._nodes.period = heartbeat_period(new)
+                self._nodes.set_period(heartbeat_period(new), self._now())
             elif change.kind in (Network, FeatureLevel):
                 everybody = True
         if everybody:

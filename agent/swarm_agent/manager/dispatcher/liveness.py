@@ -67,6 +67,13 @@ class Liveness:
         """Seconds between checks while a node's beat is overdue."""
         return min(self.beat / 4, 0.5)
 
+    def set_period(self, period: float, now: float) -> None:
+        """Silence that a longer period has allowed does not count against a shorter one."""
+        if period < self.period:
+            for contact in self._nodes.values():
+                contact.at = now
+        self.period = period
+
     def expect(self, node_id: str, now: float) -> None:
         """Start tracking a member that should report to this leader soon."""
         self._nodes.setdefault(node_id, _LastContact(now, registered=False))

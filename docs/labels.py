@@ -45,6 +45,7 @@ OTHERS = {
     ],
     CLUSTER: [
         Row("swarm.images", "`off`: hosts give each other no images", "registries", "on"),
+        Row("swarm.rebalance", "`auto`: tasks move for balance without a command", "services", "off"),
         Row("swarm.volumes", "the default for the label of services", "volumes"),
         Row("swarm.volumes.keep_old", "how long the source of a move keeps its copy", "volumes", "7 days"),
         *(

@@ -88,14 +88,17 @@ async def test_a_session_is_closed_when_raft_has_another_leader(two, session, kn
     assert f"closing the session with {two[0].address}: {two[1].address} is now the leader" in caplog.text
 
 
-async def test_a_shorter_heartbeat_period_ends_the_wait_for_the_next_beat(session, monkeypatch):
+async def test_a_shorter_heartbeat_period_ends_the_wait_for_the_next_beat(session, known, monkeypatch):
     sent = AsyncMock(wraps=session._post)
     monkeypatch.setattr(session, "_post", sent)
-    session._welcome(SimpleNamespace(heartbeat=3600, level=session._level))
+    welcome = session._welcome
+    monkeypatch.setattr(session, "_welcome", lambda _: None)  # the leader's would restore its period
+    welcome(SimpleNamespace(heartbeat=3600, level=session._level))
     await asyncio.sleep(1.5)  # past the beat that the former period has planned
     sent.reset_mock()
-    session._welcome(SimpleNamespace(heartbeat=0.1, level=session._level))
+    welcome(SimpleNamespace(heartbeat=0.1, level=session._level))
     await until(lambda: sent.call_count >= 2)
+    assert known.states == [True]
 
 
 async def test_dead_managers_are_tried_last_and_the_raft_leader_first(two, session, known):

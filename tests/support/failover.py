@@ -9,6 +9,7 @@ from typing import NamedTuple
 from tests.support import debian_stand_in
 from tests.support.deploying import RemoteProject, laptop
 from tests.support.faults import WAIT, get, nodes
+from tests.support.playbooks import play
 from tests.support.records import SAVED, WRONG, Site, Writers
 from tests.support.tutorial import start_over
 from tests.support.waiting import eventually
@@ -60,6 +61,7 @@ def initialized(lab, folder):
         yield user
     finally:
         clear(lab)
+        play("site.yml", "--skip-tags", "cluster")  # the agent's unit differs with a floating address
 
 
 @contextmanager

@@ -106,7 +106,13 @@ async def own(host, request):
 
 
 @pytest.mark.parametrize(
-    "command", ["env -i sleep 777; echo", "trap '' TERM; while :; do sleep 777 || :; done"], ids=["plain", "stubborn"]
+    "command",
+    [
+        "env -i sleep 777; echo",
+        "trap '' TERM; while :; do sleep 777 || :; done",
+        "trap '' TERM; while :; do env -i sleep 777 & sleep 0.01 || :; done",
+    ],
+    ids=["plain", "stubborn", "forking"],
 )
 async def test_a_cancelled_command_ends_and_the_container_runs_on(host, own, command, monkeypatch):
     monkeypatch.setattr(dump.processes, "PATIENCE", 0.3)

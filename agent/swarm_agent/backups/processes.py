@@ -19,8 +19,8 @@ from typing import NamedTuple
 PATIENCE = 2.0  # seconds for the processes to end after each signal
 LOOK_EVERY = 0.1
 
-_ROUNDS = ((signal.SIGTERM, False), (signal.SIGTERM, False), (signal.SIGKILL, False), (signal.SIGKILL, True))
-"""Each signal, and whether processes with children get it too."""
+_ROUNDS = ((signal.SIGTERM, False), (signal.SIGTERM, False), (signal.SIGKILL, False), *[(signal.SIGKILL, True)] * 3)
+"""Each signal, and whether processes with children get it too. The last repeats for children born meanwhile."""
 
 
 class _LivingProcess(NamedTuple):
@@ -32,7 +32,8 @@ class _LivingProcess(NamedTuple):
 
 async def end_marked(variable: str) -> None:
     """End the processes that were started with `variable`, which is NAME=VALUE."""
-    found = await asyncio.to_thread(_marked, variable)
+    leaders: set[int] = set()
+    found = await asyncio.to_thread(_marked, variable, leaders)
     for number, parents_too in _ROUNDS:
         spared = set() if parents_too else {it.parent for it in found}
         for pid in {it.pid for it in found} - spared:
@@ -41,12 +42,14 @@ async def end_marked(variable: str) -> None:
         deadline = time.monotonic() + PATIENCE
         while found and time.monotonic() < deadline:
             await asyncio.sleep(LOOK_EVERY)
-            found = await asyncio.to_thread(_marked, variable)
+            found = await asyncio.to_thread(_marked, variable, leaders)
 
 
-def _marked(variable: str) -> list[_LivingProcess]:
+def _marked(variable: str, leaders: set[int]) -> list[_LivingProcess]:
+    """Updates `leaders`, the command's sessions. A session can outlive its first process."""
     processes = list(_living(variable.encode()))
-    leaders = {it.pid for it in processes if it.is_marked}
+    leaders |= {it.pid for it in processes if it.is_marked}
+    leaders &= {it.session for it in processes}  # the number of an empty one may be used again
     return [it for it in processes if it.is_marked or it.session in leaders]
 
 

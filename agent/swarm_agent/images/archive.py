@@ -138,6 +138,7 @@ def _unpack(stream: IO[bytes], folder: Path, image: str) -> Contents:
 def _write(content: IO[bytes], folder: Path) -> Layer:
     digest, size = hashlib.sha256(), 0
     fresh = folder / "unpacking"
+    fresh.touch(0o600)
     with fresh.open("wb") as file:
         while chunk := content.read(CHUNK):
             digest.update(chunk)

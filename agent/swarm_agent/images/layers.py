@@ -41,7 +41,7 @@ class LayerFile:
         self.layer = layer
         self.received = received
         self._path = folder / file_name(layer.digest)
-        self._path.touch()
+        self._path.touch(0o600)
         self._digest = hashlib.sha256()  # of the appended bytes
         self._failed = False
         self._grown = threading.Condition()

@@ -145,7 +145,7 @@ class SpareWriter:
         self._contents = None
         self._spares.remove(self._image)
         self._spares.folder.mkdir(mode=0o700, exist_ok=True)
-        place.mkdir()
+        place.mkdir(mode=0o700)
         layers = dict.fromkeys(contents.layers)
         if len({it.digest for it in layers}) < len(layers):  # one would overwrite the linked file of the other
             raise SourceError("it gave one layer two sizes")

@@ -81,7 +81,8 @@
         tasks: true
         tasks_filters: {service: ansible, desired-state: running}
       register: info
-      until: info.tasks | selectattr('CurrentState', 'equalto', 'running') | length == 2
+      # The module fails while a task has no container yet.
+      until: info.tasks | default([]) | selectattr('CurrentState', 'equalto', 'running') | length == 2
       retries: 100
       delay: 0.2
 

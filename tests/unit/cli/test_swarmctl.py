@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from swarm_agent import __version__
-from swarm_agent.cli import cluster, image, network, state_file, top, ui
+from swarm_agent.cli import cluster, image, network, top, ui
 from swarm_agent.cli.cluster import short_image
 from swarm_agent.cli.main import main
 
@@ -165,7 +165,7 @@ FUNCTIONS = (
     network.dns,
     network.mesh,
 )
-VERBS = {"image": image, "snapshot": state_file} | {run.__name__: run for run in (*FUNCTIONS, top.top, ui.ui)}
+VERBS = {"image": image} | {run.__name__: run for run in (*FUNCTIONS, top.top, ui.ui)}
 
 
 @pytest.mark.parametrize("verb", VERBS)

@@ -22,18 +22,18 @@ own.listen()
 before = hostfacts.other_software()
 other.bind(("0.0.0.0", 7953))
 subprocess.run(["iptables", "-t", "nat", "-N", "KUBE-MARK-MASQ"], check=True)
-print(json.dumps([before, hostfacts.other_software()]))
+print(json.dumps([open("/proc/self/comm").read().strip(), before, hostfacts.other_software()]))
 """
 
 
 def test_kube_proxy_and_a_server_on_our_dns_port_are_found_and_refused():
     command = ["unshare", "--net", sys.executable, "-c", PROBE, json.dumps(sys.path)]
-    before, after = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+    program, before, after = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
     new_host = {**GOOD, "agent": False}
     assert preflight.host_findings(new_host | before, PORTS) == []
     kubernetes, port = preflight.host_findings(new_host | after, PORTS)
     assert kubernetes["check"] == "kubernetes" and "packet marks" in kubernetes["found"]
-    assert port["found"].startswith("7953/udp is in use by python")
+    assert port["found"].startswith(f"7953/udp is in use by {program} ")
 
 
 @pytest.mark.parametrize(

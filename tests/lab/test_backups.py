@@ -222,29 +222,49 @@ def test_a_restore_from_a_folder_replaces_the_data_and_sets_the_former_aside(lab
     first.docker("service rm bkfiles")
 
 
-def test_sftp_works_with_both_versions_and_checks_the_server(lab, first):
-    host2, host3 = lab.host("host2"), lab.host("host3")
+@pytest.fixture(scope="module")
+def sftp(first):
+    """The repository, the private key and the server's host keys. The secret `ssh` has both."""
     first.exec("useradd -m -p '*' keeper; su keeper -c \"ssh-keygen -qN '' -t ed25519 -f ~/.ssh/key\"")
-    try:
-        key = first.exec("cd ~keeper/.ssh; cp -p key.pub authorized_keys; cat key").out
-        known = first.exec(f"ssh-keyscan {first.address}").out
-        first.docker("secret create ssh -", stdin=f"{key}\n{known}\n")
-        other = first.exec("cut -d' ' -f1,2 ~keeper/.ssh/key.pub").out
-        first.docker("secret create other-server -", stdin=f"{key}\n{first.address} {other}\n")
-        create(first, "bksftp", repository=f"sftp://keeper@{first.address}:22/store", keys="other-server")
-        inside(host2, "bksftp", FILL)
-        assert "Host key verification failed" in refused(first, "backup bksftp")
-        assert state(first, "bksftp")["Health"]["State"] == "failed"
+    key = first.exec("cd ~keeper/.ssh; cp -p key.pub authorized_keys; cat key").out
+    known = first.exec(f"ssh-keyscan {first.address}").out
+    first.docker("secret create ssh -", stdin=f"{key}\n{known}\n")
+    yield f"sftp://keeper@{first.address}:22/store", key, known
+    first.exec("loginctl terminate-user keeper; userdel -rf keeper", check=False)
 
-        first.docker("service update -d --label-add swarm.backup.keys=ssh bksftp")
-        ctl(first, "backup bksftp")
-        assert state(first, "bksftp")["Health"]["State"] == "ok"
-        assert first.exec("ls ~keeper/store/bksftp/snapshots").lines
-        ctl(first, "restore bksftp --to bkcopy --node host3")
-        assert described(host3, holds("bkcopy")) == described(host2, holds("bksftp"))
-        first.docker("service rm bksftp")
-    finally:
-        first.exec("loginctl terminate-user keeper; userdel -rf keeper", check=False)
+
+def test_sftp_works_with_both_versions_and_checks_the_server(lab, first, sftp):
+    host2, host3 = lab.host("host2"), lab.host("host3")
+    repository, key, _ = sftp
+    other = first.exec("cut -d' ' -f1,2 ~keeper/.ssh/key.pub").out
+    first.docker("secret create other-server -", stdin=f"{key}\n{first.address} {other}\n")
+    create(first, "bksftp", repository=repository, keys="other-server")
+    inside(host2, "bksftp", FILL)
+    assert "Host key verification failed" in refused(first, "backup bksftp")
+    assert state(first, "bksftp")["Health"]["State"] == "failed"
+
+    first.docker("service update -d --label-add swarm.backup.keys=ssh bksftp")
+    ctl(first, "backup bksftp")
+    assert state(first, "bksftp")["Health"]["State"] == "ok"
+    assert first.exec("ls ~keeper/store/bksftp/snapshots").lines
+    ctl(first, "restore bksftp --to bkcopy --node host3")
+    assert described(host3, holds("bkcopy")) == described(host2, holds("bksftp"))
+    first.docker("service rm bksftp")
+
+
+@pytest.mark.parametrize("secret", ["s3", "ssh"])
+def test_another_host_fetches_a_state_backup_with_only_the_password_and_the_keys(lab, first, bucket, sftp, secret):
+    repository, keys = (bucket, s3.KEYS) if secret == "s3" else (sftp[0], "\n".join(sftp[1:]))
+    first.docker(f"secret create state-{secret} -", stdin="password-of-the-state\n")
+    first.exec(f"{CTL} state set --repository {repository} --password state-{secret} --keys {secret}", timeout=240)
+    first.exec(f"{CTL} state off")
+
+    script = f"""set -e; cd $(mktemp -d); trap 'rm -r $PWD' EXIT
+        cat > keys; echo password-of-the-state > password
+        {CTL} state fetch --key-file password --access-file keys state {repository} > /dev/null
+        {CTL} state check --key-file password state"""
+    checked = lab.host("host2").exec(script, stdin=keys, timeout=240).out
+    assert first.docker("info -f {{.Swarm.Cluster.ID}}").out in checked
 
 
 def test_a_schedule_saves_the_volumes_of_a_task_together_and_keeps_the_last_ones(lab, first, bucket):

@@ -54,7 +54,7 @@ print(len(got))
 """
 
 
-def speak(source: Container, address: str, text: bytes = SECRET) -> str:
+def speak(source: Container | Host, address: str, text: bytes = SECRET) -> str:
     """Send a text many times to a container that sends it back."""
     command = ["ip", "netns", "exec", source.namespace, sys.executable, "-c", SPEAK, address, text.decode()]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60 * PATIENCE, check=True)
@@ -100,12 +100,11 @@ def test_ipv6_traffic_is_encrypted_on_the_wire(bed: Bed) -> None:
 
 def test_traffic_of_an_unencrypted_network_is_readable_on_the_wire(bed: Bed) -> None:
     """A control: it shows that the tests above would detect clear text."""
-    first = bed.container(bed.hosts[0], "c1", 21)
     bed.container(bed.hosts[1], "c2", 22)
-    bed.rows += [("h1", bed.row("c1", 21, ports=())), ("h2", bed.row("c2", 22, ports=()))]
+    bed.rows += [("h2", bed.row("c2", 22, ports=()))]
     bed.update()
     with Wire(bed) as wire:
-        assert speak(first, "10.0.0.22") == str(len(SECRET) * 100)
+        assert speak(bed.hosts[0], "10.0.0.22") == str(len(SECRET) * 100)  # only hosts connect on the ingress network
     assert any(SECRET in bytes(frame.outer) for frame in between_hosts(wire))
 
 
@@ -130,8 +129,9 @@ def test_a_clear_packet_does_not_enter_an_encrypted_network(bed: Bed, pair: tupl
 
 
 def forge(namespace: str, port: int, vni: int, target: str) -> None:
-    """Send a forged VXLAN frame with a ping from a network namespace to h2."""
-    inner = Ether(dst=mac_of(target), src="02:42:00:00:00:01") / IP(src=target[:-2] + "99", dst=target) / ICMP()
+    """Send a forged VXLAN frame with a ping from a network namespace to h2. It has h3's address as its source."""
+    source = target[:-2] + "13"
+    inner = Ether(dst=mac_of(target), src=mac_of(source)) / IP(src=source, dst=target) / ICMP()
     payload = bytes(VXLAN(vni=vni, flags=8) / inner)
     code = f"import socket; socket.socket(type=socket.SOCK_DGRAM).sendto({payload!r}, ('10.99.0.2', {port}))"
     subprocess.run(["ip", "netns", "exec", namespace, sys.executable, "-c", code], check=True)

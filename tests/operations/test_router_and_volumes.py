@@ -152,6 +152,6 @@ def test_a_project_with_a_fixed_host_keeps_its_data_and_gets_a_url(lab, first, t
     second.exec("echo current > /var/lib/docker/volumes/app_data/_data/note")
     labels = {"swarm.http.host": "app.test", "swarm.http.port": "80"}
     output = deploy(labels=labels)
-    assert "swarm.volumes=managed" in output and "web  https://app.test/" in output.splitlines()
+    assert "swarm.volumes=managed" in output and "  web  https://app.test/" in output.splitlines()
     assert [task["node"] for task in running(first, "app_web")] == ["host2"] and note(second, "app_data") == "current"
     assert "no changes" in deploy(labels=labels)

@@ -139,6 +139,14 @@ def add_receiver(manager):
         eventually(lambda: "refused" in manager.exec(f"{notify} ls").out)
 
 
+def add_state_backup(manager):
+    """A state backup in the repository that the hosts keep. Releases before 0.6 lack the command."""
+    state = f"{program('swarm_agent.cli.main')} state"
+    if manager.exec(f"{state} --help", check=False).code == 0:
+        manager.docker("secret create state-password -", stdin=PASSPHRASE)
+        manager.exec(f"{state} set --repository cluster --password state-password", timeout=240)
+
+
 def api(host, path):
     return run(["curl", "-sf", "--unix-socket", str(host.socket()), f"http://agent/v1.41/{path}"]).json
 
@@ -164,12 +172,14 @@ def record(commit, lab):
         add_volume_and_route(manager)
         add_history(manager)
         add_receiver(manager)
+        add_state_backup(manager)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)
         (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())
         for name, host in (("manager", manager), ("worker", worker)):
             host.exec("systemctl stop recorded-agent")
-            run(["tar", "-czf", str(folder / f"{name}.tar.gz"), "-C", str(path_on(host, STATE)), "."])
+            state = [str(folder / f"{name}.tar.gz"), "-C", str(path_on(host, STATE))]
+            run(["tar", "--exclude=./images/spares", "-czf", *state, "."])  # spares hold other people's programs
             volumes = [str(folder / f"{name}-volumes.tar.gz"), "-C", str(path_on(host, "/var/lib/docker"))]
             run(["tar", "--ignore-failed-read", "-czf", *volumes, *VOLUMES.split()])
         facts = {"unlock_key": key, "passphrase": PASSPHRASE, "api": shown}

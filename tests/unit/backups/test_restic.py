@@ -9,17 +9,20 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups import repository, room
+from swarm_agent.backups import repository, room, state_files
 from swarm_agent.backups import restic as restic_module
 from swarm_agent.backups.download import download
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.restic import NoRepository, Restic
 from swarm_agent.model.backup_messages import Access
 from swarm_agent.model.backups import Snapshot
+from swarm_agent.model.levels import V0_5
+from swarm_agent.node import state_backup
 from swarm_agent.volumes.programs import measure, succeed
 from tests.support import programs, s3
 from tests.support.volume_hosts import fill, inventory
 from tests.support.waiting import eventually
+from tests.unit.node.test_released_data import LEVELS, Release
 
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -189,3 +192,12 @@ async def test_keys_for_a_prefix_create_a_repository_or_name_the_way_to_one(serv
         (tmp_path / "data").mkdir()
         await Restic(part).backup(tmp_path, "volume", snapshot(1))
         assert len(await Restic(part).snapshots()) == 1
+
+
+@pytest.mark.parametrize("name", [name for name, level in LEVELS.items() if level > V0_5])
+def test_a_state_backup_that_a_released_worker_kept_opens(name, tmp_path):
+    release = Release(name, tmp_path)
+    assert state_files.pack(release.unpacked("worker-volumes"), tmp_path / "packed")
+    state_files.fetch([str(tmp_path / "packed")], release.secret, b"", "", tmp_path / "state")
+    view = state_backup.load(tmp_path / "state", release.secret).view
+    assert ("cluster", view.cluster().id) in release.objects

@@ -30,11 +30,11 @@
     upgrade_root: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}"
     upgrade_copy: "{{ lookup('ansible.builtin.env', 'MOLECULE_EPHEMERAL_DIRECTORY') }}/agent"
   tasks:
+    # The copy module takes a second for each file.
     - name: Copy the sources
-      ansible.builtin.copy:
-        src: "{{ upgrade_root }}/agent/"
-        dest: "{{ upgrade_copy }}/"
-        mode: preserve
+      ansible.builtin.command:
+        argv: [cp, -rLT, "{{ upgrade_root }}/agent", "{{ upgrade_copy }}"]
+      changed_when: true
 
     - name: Modify the copied sources
       ansible.builtin.copy:

@@ -39,10 +39,12 @@ PARTS = {
 }
 """The functions that each row replaces with one that does nothing."""
 
+DATA_PLANE = "dataplane.data_plane.DataPlane.welcome"
+
 
 def serve(folder: Path, removed: list[str]) -> None:
     """Run an agent without the functions in `removed`."""
-    for name in ("node.data_plane.DataPlane.welcome", *removed):
+    for name in (DATA_PLANE, *removed):
         patch(f"swarm_agent.{name}", lambda *_, **__: None).start()
     patch("swarm_agent.worker.engine_calls.Engine.network_subnets", AsyncMock(return_value=[])).start()
     logging.basicConfig(handlers=[JournalHandler((folder / "log").open("w"))])

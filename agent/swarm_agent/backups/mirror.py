@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 
 from swarm_agent.model.backup_messages import Mirroring, Part
+from swarm_agent.model.backups import JobAction
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.transfers import Source
 
@@ -43,16 +44,21 @@ class Mirror:
             identity = await self._merge(host, identity)
         content = await on_disk(self.shelf.content)
         if self._errors and not (f"snapshots/{hosts.needed}" in content.files if hosts.needed else own):
-            raise BackupError(f"cannot fetch the backups of {self._part.name} from {self.errors}")
+            raise self._unfetched()
         if content.identity and (content.identity == identity or self._part.job.may_create):
             return
         identity = "" if self._part.job.may_create else identity
         for host in hosts.keepers:  # the leader may not have heard of their copies yet
             identity = await self._merge(host, identity)
+        if self._errors and not self._merged and self._part.job.action is JobAction.LIST:
+            raise self._unfetched()  # an empty list would say that there are no backups
         if not identity or await on_disk(self.shelf.identity) != identity:
             await on_disk(self.shelf.prepare, "", 0)
         elif not self._merged:
-            raise BackupError(f"cannot fetch the backups of {self._part.name} from {self.errors}")
+            raise self._unfetched()
+
+    def _unfetched(self) -> BackupError:
+        return BackupError(f"cannot fetch the backups of {self._part.name} from {self.errors}")
 
     async def _merge(self, host: Source, identity: str) -> str:
         """Take the host's files if it has this repository, or any without `identity`. Returns the identity."""

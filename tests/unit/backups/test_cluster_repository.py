@@ -250,6 +250,25 @@ async def test_a_new_volume_of_the_same_name_finds_the_backups_and_keeps_them(cl
     assert_safe(cluster, last)
 
 
+async def test_a_recovery_names_the_silent_host_that_may_have_the_only_backup(cluster, bench):
+    snapshot = await cluster.back_up()
+    owner, keeper, third = cluster.roles()
+    await owner.lose()
+    await keeper.stop()
+    await bench.change(BackupState, "db", last=None, identity="", copies=[], snapshots=[])  # an older state is restored
+
+    async def planned():
+        return (await bench.call("GET", f"{V1}/recovery/host1?node={third.name}"))[0]
+
+    assert f"from {keeper.name}" in (await cluster.job("backups/refresh", Node=third.name)).error
+    await keeper.lose()
+    assert not (await cluster.job("backups/refresh", Node=third.name)).error
+    assert f"{keeper.name} is down and may keep its backups" in (await planned())["Warnings"]
+    await keeper.start()
+    assert not (await cluster.job("backups/refresh", Node=third.name)).error
+    assert (await planned())["Snapshot"]["ID"] == snapshot.id
+
+
 async def test_the_lock_of_a_dead_owner_holds_up_nobody(cluster):
     await cluster.back_up()
     owner, keeper, _ = cluster.roles()

@@ -11,7 +11,7 @@ from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
 from swarm_agent.manager.volumes import listing, records, targets
 from swarm_agent.model.backup_api import Recovery, Started, VolumeRestoreRequest
-from swarm_agent.model.backups import BackupState, Job, JobAction, Snapshot
+from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction, Snapshot
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node
@@ -194,6 +194,9 @@ def recovery(view: Reader, lost: str, target: str, now: int) -> list[Recovery]:
         node_id, host = placed[volume.id], records.hostname(view, placed[volume.id])
         usable = jobs.newest(state, host) if state is not None else None
         warnings = _missing(state) + _out_of_step(view, volume, usable) + _copies(view, volume)
+        if usable is None and state is not None and state.plan.repository == CLUSTER:
+            down = [it for it in view.all(Node) if node_is_lost(it) and it.id != volume.node_id]
+            warnings += [f"{it.description.hostname} is down and may keep its backups" for it in down]
         if snapshot is not None and snapshot != usable:
             warnings.append(
                 f"its newest backup, of {snapshot.time[:19]}Z, is only on the disk of {snapshot.hostname}; "

@@ -128,6 +128,10 @@ def test_a_worker_replaces_the_only_manager_and_a_recovery_names_a_lost_image(la
     groups["managers"]["hosts"] = {"host2": groups["workers"]["hosts"].pop("host2")}
     lab.home.inventory.write_text(yaml.safe_dump(inventory))
     play("site.yml")
+    # The restored state lists host3 as ready for a while, also without a session.
+    known = lab.host("host3").docker("info", "--format", "{{json .Swarm.RemoteManagers}}").json
+    assert [it["Addr"] for it in known] == [f"{second.address}:2377"]
+    clusterkit.create(second, "later", "--constraint=node.hostname==host3")
     eventually(lambda: states(second) == {"host1": "Down", "host2": "Ready", "host3": "Ready"}, WAIT)
 
     second.docker("node update --label-add data=yes host2")

@@ -16,6 +16,7 @@
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.manager }}"
     remote_addrs: "{{ node_managers }}"
+    reconnect: true
     listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
     wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   when:
@@ -31,6 +32,7 @@
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.worker }}"
     remote_addrs: "{{ node_managers }}"
+    reconnect: true
     listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
     wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   when:

@@ -31,3 +31,14 @@ def test_a_pending_host_is_reconnected_only_to_its_own_cluster():
     found = plan(m=MANAGER, w={"local_state": "pending", "node_id": "2"})
     assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
     assert "w (pending)" in plan(m=MANAGER, w={"local_state": "pending", "node_id": "9"})["problem"]
+
+
+def test_an_active_worker_is_reconnected_if_it_knows_no_present_manager():
+    def with_worker(node_id, *known):
+        worker = {"local_state": "active", "node_id": node_id, "manager_addrs": known}
+        return plan(m=MANAGER | {"manager_addrs": ["new:2377"]}, w=worker)
+
+    found = with_worker("2", "lost:2377")
+    assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
+    assert with_worker("2", "lost:2377", "new:2377")["differing"] == []
+    assert "in a different cluster" in with_worker("9", "lost:2377")["problem"]

@@ -29,6 +29,11 @@ def node_summary(node):
     }
 
 
+def manager_addrs(swarm: dict) -> list[str]:
+    """The managers' addresses as the host last heard them. `swarm` is the Swarm section of /info."""
+    return sorted(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
+
+
 def is_clone(swarm):
     """Whether the Swarm section of /info says that the host has a copy of another host's identity."""
     return (swarm.get("Error") or "").startswith("this host is a clone of node ")

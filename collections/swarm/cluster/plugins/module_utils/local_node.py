@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError, Unreachable
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, manager_addrs, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 
 # Options for creating or joining a cluster.
@@ -96,6 +96,9 @@ class LocalNode(Declaration):
             return
         elif self.state(swarm := self.wait_while_pending()) == "active":
             self.check_cluster(swarm)
+            if self.params.get("reconnect") and remotes and set(remotes).isdisjoint(manager_addrs(swarm)):
+                self._reconnect(remotes)
+                self._wait_for_managers(remotes)
             return
         self.membership(f"joined the cluster at {', '.join(remotes) or 'its manager'}", "active")
         if self.check:
@@ -136,6 +139,16 @@ class LocalNode(Declaration):
             if error.status != 404:  # an agent before 0.5 can only try the addresses that it knows
                 raise
         self.check_cluster(self.wait_for("active"))
+
+    def _wait_for_managers(self, remotes: list[str]) -> None:
+        """Only a session with the leader changes the addresses that an active host knows."""
+
+        def ask() -> tuple[bool, str]:
+            known = manager_addrs(self.swarm())
+            return not set(remotes).isdisjoint(known), f"it knows only {', '.join(known)}"
+
+        if not self.check:
+            self.wait_until(ask, f"this host reaches no manager at {', '.join(remotes)}")
 
     def _request_join(self, remote, token):
         """Join through one manager. Retries during an election, which the previous manager's join may cause."""

@@ -30,8 +30,8 @@ def membership_plan(hosts, managers, settings=None):
     seed = ruling[0] if ruling else next(iter(managers), "")
     nodes = {node["id"]: node for node in hosts.get(seed, {}).get("nodes") or []}
     routers = {router["id"]: router["state"] for router in hosts.get(seed, {}).get("routers") or []}
-    # Joining gives a clone its own identity, and tells a pending member where the managers are.
-    returning = [name for name, info in inside.items() if ruling and name != seed and _can_return(info, nodes)]
+    # Joining gives a clone its own identity, and tells a member where the managers are.
+    returning = [name for name in inside if ruling and name != seed and _can_return(hosts[name], nodes, hosts[seed])]
     found = not inside
     for name in returning:
         del inside[name], states[name]
@@ -54,9 +54,17 @@ def membership_plan(hosts, managers, settings=None):
     }
 
 
-def _can_return(info, nodes):
+def _can_return(info, nodes, seed):
     """Whether a host is a clone, or a node of this cluster that reaches no manager."""
-    return info.get("clone") or (info["local_state"] == "pending" and info.get("node_id") in nodes)
+    is_adrift = info["local_state"] == "pending" or _knows_no_manager(info, seed)
+    return info.get("clone") or (is_adrift and info.get("node_id") in nodes)
+
+
+def _knows_no_manager(info: dict, seed: dict) -> bool:
+    """A worker stays active when all its managers are replaced, as by a restore on another host."""
+    known, present = (set(it.get("manager_addrs") or []) for it in (info, seed))
+    is_worker = info["local_state"] == "active" and not info.get("control_available")
+    return is_worker and bool(known and present) and known.isdisjoint(present)
 
 
 def _twin_problem(hosts):

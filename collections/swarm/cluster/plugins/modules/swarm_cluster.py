@@ -64,6 +64,14 @@ options:
     description:
       - Token used to join the cluster. Required if O(state=joined).
     type: str
+  reconnect:
+    description:
+      - With O(state=joined), also give O(remote_addrs) to an active member that knows none of them, and wait until it
+        has connected. Workers need this after a restore on another host.
+      - The addresses must be those that M(swarm.cluster.swarm_join_token_info) returns.
+    type: bool
+    default: false
+    version_added: 0.6.0
   remote_addrs:
     description:
       - Manager addresses in the form V(HOST:PORT). They are tried in order. Required if O(state=joined).
@@ -536,6 +544,7 @@ def main():
             "subnet_size": {"type": "int"},
             "availability": {"type": "str", "choices": ["active", "pause", "drain"]},
             "join_token": {"type": "str", "no_log": True},
+            "reconnect": {"type": "bool", "default": False},
             "force": {"type": "bool", "default": False},
             "signing_ca_cert": {"type": "str"},
             "signing_ca_key": {"type": "str", "no_log": True},

@@ -69,6 +69,13 @@ node_addr:
   type: str
   returned: always
   sample: 10.77.0.11
+manager_addrs:
+  description: The addresses of the managers, as the host last heard them.
+  type: list
+  elements: str
+  returned: always
+  sample: ["10.77.0.11:2377"]
+  version_added: 0.6.0
 cluster_id:
   description: Cluster ID. Empty if the host is not a manager.
   type: str
@@ -132,7 +139,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     ClientError,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, node_summary, service_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import (
+    is_clone,
+    manager_addrs,
+    node_summary,
+    service_summary,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import routers_of
 
 OUTSIDE = {
@@ -141,6 +153,7 @@ OUTSIDE = {
     "control_available": False,
     "node_id": "",
     "node_addr": "",
+    "manager_addrs": [],
     "cluster_id": "",
     "node_ids": [],
     "nodes": [],
@@ -160,6 +173,7 @@ def gather(client, services):
         "control_available": manager,
         "node_id": info.get("NodeID") or "",
         "node_addr": info.get("NodeAddr") or "",
+        "manager_addrs": manager_addrs(info),
         "cluster_id": (info.get("Cluster") or {}).get("ID", ""),
         "node_ids": [node["id"] for node in nodes],
         "nodes": sorted(nodes, key=lambda node: (node["hostname"], node["id"])),

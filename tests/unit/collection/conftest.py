@@ -8,12 +8,14 @@ import importlib
 import io
 import json
 import signal
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
+from ansible.module_utils.common import warnings
 from ansible.module_utils.testing import patch_module_args
 
 from swarm_agent.manager.control import levels
@@ -25,6 +27,13 @@ Module = Callable[..., Awaitable[dict[str, Any]]]
 MODULES = "ansible_collections.swarm.cluster.plugins.modules"
 
 
+def forget_warnings() -> None:
+    """Ansible remembers warnings for the whole process. A module repeats them, and the controller hides repeats."""
+    warnings._global_warnings.clear()
+    if display := sys.modules.get("ansible.utils.display"):
+        display.Display()._warns.clear()
+
+
 def run_module(name: str, arguments: dict[str, Any], check: bool) -> dict[str, Any]:
     """Run a module and return its result.
 
@@ -32,6 +41,7 @@ def run_module(name: str, arguments: dict[str, Any], check: bool) -> dict[str, A
     often run in another thread here.
     """
     module = importlib.import_module(f"{MODULES}.{name}")
+    forget_warnings()
     printed, warned = io.StringIO(), io.StringIO()
     options = {**arguments, "_ansible_check_mode": check, "_ansible_diff": True}
     with (

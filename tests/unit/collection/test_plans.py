@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.filter.planning import (
     findings_text,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils import (
+    address_choice,
     agenthome,
     engineconfig,
     hostfacts,
@@ -233,7 +234,7 @@ TWO = {"eth0": "10.0.0.1", "eth1": "192.168.1.1"}
 def test_address_choice(
     addresses: dict[str, str], explicit: str, hint: str, alone: bool, default: str, chosen: str
 ) -> None:
-    address, finding = preflight.choose_address(addresses, explicit, hint, alone, default)
+    address, finding = address_choice.choose_address(addresses, explicit, hint, alone, default)
     assert address == chosen and (finding is None) == bool(chosen)
     if finding:
         words = explicit or ", ".join(f"{address} on {name}" for name, address in addresses.items()) or "no address"

@@ -13,7 +13,7 @@ from typing import Any
 
 from ansible.errors import AnsibleConnectionFailure
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils import preflight
+from ansible_collections.swarm.cluster.plugins.module_utils import address_choice
 
 FOLDER = Path(os.environ.get("SIMULATED_HOSTS", "."))
 FACTS: dict[str, Any] = {
@@ -58,7 +58,7 @@ def nodes() -> list[dict[str, Any]]:
 
 def swarm_host_facts(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """Facts with the address that the real module would choose."""
-    address, problem = preflight.choose_address(
+    address, problem = address_choice.choose_address(
         host["addresses"], arguments["address"], arguments["reached_by"], arguments["alone"]
     )
     facts = {**FACTS, **host["facts"], "hostname": host["hostname"], "address": address}

@@ -9,8 +9,7 @@ together, so that one playbook run reveals every problem.
 
 from __future__ import annotations
 
-import ipaddress
-
+from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import is_public
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
     ENGINES,
     PYTHONS,
@@ -29,44 +28,6 @@ KERNEL = {"bridge": "bridges", "vxlan": "VXLAN", "veth": "veth pairs", "nat": "i
 def finding(check, found, wanted, fix):
     """Build a finding: one unmet prerequisite."""
     return {"check": check, "found": found, "wanted": wanted, "fix": fix}
-
-
-def choose_address(addresses, explicit, hint, alone, default_route="", setting="swarm_cluster_address"):
-    """Choose the address at which other hosts reach this one. Returns (address, finding or None).
-
-    The order is: the user's choice, the address that Ansible connects to (`hint`), the host's only address. A sole
-    private address is preferred to a public hint, because most container traffic is not encrypted. With several
-    addresses and no hint, none is chosen, because a wrong network fails late. A single-host cluster may use any
-    address. `setting` names the variable that holds the user's choice.
-    """
-    if explicit:
-        if explicit in addresses.values() or explicit in addresses:
-            return addresses.get(explicit, explicit), None
-        listed = ", ".join(f"{address} on {name}" for name, address in addresses.items()) or "none"
-        return "", finding(
-            "address", f"{setting} is {explicit}; this host has {listed}", "an address or interface of this host",
-            f"set {setting} in the inventory to one of those",
-        )  # fmt: skip
-    private = sorted({address for address in addresses.values() if not is_public(address)})
-    if hint in addresses.values():
-        return (private[0] if is_public(hint) and len(private) == 1 else hint), None
-    found = sorted(set(addresses.values()), key=lambda text: int(ipaddress.ip_address(text)))
-    if len(found) == 1:
-        return found[0], None
-    if alone and default_route in found:
-        return default_route, None
-    if alone and found:
-        return found[0], None
-    listed = ", ".join(f"{address} on {name}" for name, address in addresses.items()) or "no address at all"
-    return "", finding(
-        "address", listed, "one address at which other hosts reach this one",
-        "set swarm_cluster_address for this host in the inventory, to an address or an interface",
-    )  # fmt: skip
-
-
-def is_public(address):
-    """Whether the address is globally routable."""
-    return ipaddress.ip_address(address).is_global
 
 
 def public_notice(facts):

@@ -120,6 +120,7 @@ import os
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
+    address_choice,
     engineconfig,
     hostfacts,
     preflight,
@@ -150,7 +151,7 @@ def main():
     )
     ports = PORTS + (MANAGER_PORTS if module.params["manager"] else [])
     facts = hostfacts.gather(ports, module.params["controller_time"], Client)
-    facts["address"], facts["address_finding"] = preflight.choose_address(
+    facts["address"], facts["address_finding"] = address_choice.choose_address(
         facts["addresses"],
         module.params["address"],
         module.params["reached_by"],
@@ -159,7 +160,7 @@ def main():
     )
     facts["data_path_address"], wrong = "", None
     if module.params["data_path_address"]:
-        facts["data_path_address"], wrong = preflight.choose_address(
+        facts["data_path_address"], wrong = address_choice.choose_address(
             facts["addresses"], module.params["data_path_address"], "", False, setting="swarm_cluster_data_path_address"
         )
     try:

@@ -52,6 +52,7 @@ services:
     deploy:
       <<: *slots
       labels:
+        swarm.volumes.replicated: "true"
         swarm.backup.repository: ${BACKUPS:-cluster}
         swarm.backup.password: backup_password
         swarm.backup.command: sh on-primary pg_dump --format=custom --compress=0
@@ -70,7 +71,10 @@ services:
       <<: *health
       test: sh health http://127.0.0.1:2379 /health /version
       start_period: 24h               # it waits for a majority
-    deploy: *slots
+    deploy:
+      <<: *slots
+      labels:
+        swarm.volumes.replicated: "true"
 
 networks:
   consensus:                          # etcd has no password, so only the database reaches it

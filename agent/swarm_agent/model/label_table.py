@@ -62,6 +62,7 @@ _ROWS = (
     *_rows(Place.SERVICE, V0_5, (name for name in backup_labels.FIELDS if name != backup_labels.REPOSITORY)),
     Label(volume_labels.LABEL, Place.SERVICE, V0_5, ((volume_labels.LOCAL, V0_3),)),
     Label(kept_folders.SCRATCH, Place.SERVICE),
+    Label(volume_labels.REPLICATED, Place.SERVICE),  # an older manager only keeps its warning
     # Only the Compose reader acts on these. What it makes of them has its own level.
     *_rows(Place.SERVICE, V0_3, ("swarm.volumes.data", "swarm.volumes.content")),
     *_rows(Place.SERVICE, V0_3, ("swarm.volumes.merged", "swarm.volumes.send")),

@@ -18,6 +18,9 @@ SHARED = "shared"  # managed, and several replicas may write to one volume
 LOCAL = "local"  # no default applies
 ABANDON = "abandon"
 
+REPLICATED = "swarm.volumes.replicated"
+"""On a service: "true" says that its slots copy their data to each other. The cluster cannot see that."""
+
 KEEP_OLD = "swarm.volumes.keep_old"
 """On the cluster: how long the source of a move keeps its copy."""
 KEEP_OLD_DEFAULT = 7 * 24 * 3600 * SECOND
@@ -38,6 +41,10 @@ _SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 def is_managed(labels: Mapping[str, str]) -> bool:
     """Whether a service with these labels asks for managed volumes."""
     return labels.get(LABEL) in (MANAGED, SHARED)
+
+
+def says_replicated(labels: Mapping[str, str]) -> bool:
+    return labels.get(REPLICATED) == "true"
 
 
 def local_mounts(spec: TaskSpec) -> list[Mount]:

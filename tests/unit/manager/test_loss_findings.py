@@ -5,12 +5,15 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.manager.control.volume_rules import check_service
+from swarm_agent.manager.loss.rehearsal import copy_of
 from swarm_agent.manager.loss.report import predict
 from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.image_copies import LOCAL, ImageRecord, key_of
 from swarm_agent.model.objects import Cluster, FeatureLevel, NodeStatus
 from swarm_agent.model.route_messages import FloatingAddress, FloatingState
-from swarm_agent.model.specs import Mount, ResourceRequirements, Resources, SwarmSpec
+from swarm_agent.model.specs import Mount, Replicated, ResourceRequirements, Resources, ServiceMode, SwarmSpec
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 
@@ -98,7 +101,8 @@ def test_a_task_moves_only_if_its_image_survives(spares, severity):
         ([100], "standby", "ok: x.test points to a floating address"),
         ([100], "stopped", "bad: x.test points only to this host"),
         ([77], "standby", "warning: x.test points to 192.0.2.77, which no router has"),
-        ([], "standby", "warning: this manager cannot resolve x.test"),
+        ([], "standby", "ok: x.test is a name for tests"),
+        ([], "stopped", "warning: this manager cannot resolve x.test"),
     ],
 )
 def test_a_name_is_judged_by_its_addresses(addresses, standby, text):
@@ -109,6 +113,7 @@ def test_a_name_is_judged_by_its_addresses(addresses, standby, text):
 
     names = {"x.test": [f"192.0.2.{number}" for number in addresses]}
     assert lose_a(*router(A, "holds"), *router(B, standby), names=names)["name"].startswith(text)
+    assert lose_a(*router(A, "holds"), *router(B, standby), names={"x.org": []})["name"].startswith("warning")
     assert lose_a(*router(A, "holds"), names=names)["name"] == "bad: x.test loses its only router"
 
 
@@ -134,3 +139,54 @@ def test_hosts_that_were_not_checked_are_never_called_safe():
         "warning",
         "The cluster copes with the loss of a; 2 hosts were not checked",
     )
+
+
+REPLICATES = {"swarm.volumes": "managed", "swarm.volumes.replicated": "true"}
+
+
+def slots(*hosts, labels=REPLICATES):
+    """The service db with one slot and its volume on each of these hosts."""
+    service, task = kit.running("db", "", labels, "db-{{.Task.Slot}}")
+    mode = ServiceMode(replicated=Replicated(replicas=len(hosts)))
+    objects = [replace(service, spec=replace(service.spec, mode=mode))]
+    for slot, host in enumerate(hosts, 1):
+        objects += [replace(task, id=f"db{slot}", slot=slot, node_id=host.id), kit.volume(f"db-{slot}", host)]
+    return objects
+
+
+def test_slots_that_replicate_each_other_cost_nothing_only_with_the_label():
+    assert report(*slots(A, B, C)).summary == "The cluster copes with the loss of any one host"
+    assert report(*slots(A, B, C, labels={"swarm.volumes": "managed"})).summary.startswith("Losing a would cost volume")
+
+
+@pytest.mark.parametrize(("hosts", "severity"), [([A], "bad"), ([A, A, A], "bad"), ([A, A, B], "warning")])
+def test_the_label_does_not_help_slots_that_share_a_host(hosts, severity):
+    found = lose_a(*slots(*hosts))
+    assert found["volume"].startswith(severity) and found["service"].startswith(severity)
+
+
+def test_the_label_does_not_help_while_another_slot_is_down():
+    worker = replace(make_node("d", "d"), status=NodeStatus(state="down"))
+    assert "too few of the slots" in lose_a(worker, *slots(A, B, worker))["volume"]
+
+
+def test_the_label_covers_no_volume_of_a_former_slot():
+    [host] = report(*slots(A, B, C), kit.volume("db-4", A), only=A).hosts
+    assert [(one.name, one.severity) for one in host.findings if one.kind == "volume"] == [
+        ("db-4", "bad"),
+        ("db-1", "ok"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("labels", "volume", "text"),
+    [
+        ({**REPLICATES, "swarm.volumes.replicated": "3"}, "db-{{.Task.Slot}}", "neither true nor false"),
+        (REPLICATES, "db", "no effect without a managed volume for each slot"),
+        ({"swarm.volumes.replicated": "true"}, "db-{{.Task.Slot}}", "no effect without a managed volume"),
+    ],
+)
+def test_the_label_is_refused_where_it_has_no_effect(labels, volume, text):
+    view = copy_of([A, FeatureLevel(id=FeatureLevel.ID, level=4)]).view()
+    with pytest.raises(InvalidArgument, match=text):
+        check_service(view, kit.running("db", "a", labels, volume)[0].spec)

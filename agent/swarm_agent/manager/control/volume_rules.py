@@ -19,11 +19,13 @@ from swarm_agent.model.volume_labels import (
     LABEL,
     LOCAL,
     MANAGED,
+    REPLICATED,
     SHARED,
     is_managed,
     is_per_slot,
     local_mounts,
     name_of,
+    says_replicated,
     suits_default,
 )
 from swarm_agent.model.volumes import Volume
@@ -74,6 +76,18 @@ def check_service(view: Reader, spec: ServiceSpec) -> None:
         _check_names(spec)
     if value != SHARED and _at_once(spec) > 1:
         _check_writers(view, spec)
+    _check_replicated(spec)
+
+
+def _check_replicated(spec: ServiceSpec) -> None:
+    if spec.labels.get(REPLICATED, "false") not in ("true", "false"):
+        raise InvalidArgument(f"label {REPLICATED}: {spec.labels[REPLICATED]!r} is neither true nor false")
+    has_own_volumes = is_managed(spec.labels) and any(map(is_per_slot, local_mounts(spec.task_template)))
+    if says_replicated(spec.labels) and not has_own_volumes:
+        raise InvalidArgument(
+            f"label {REPLICATED} has no effect without a managed volume for each slot; put {{{{.Task.Slot}}}} in the "
+            f"volume's name, and label the service {LABEL}={MANAGED}"
+        )
 
 
 def _check_names(spec: ServiceSpec) -> None:

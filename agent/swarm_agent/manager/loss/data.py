@@ -13,11 +13,12 @@ from swarm_agent.model.backups import BackupState, Snapshot
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.volume_labels import LABEL, LOCAL, MANAGED, mounts_of
+from swarm_agent.model.volume_labels import LABEL, LOCAL, MANAGED, REPLICATED, mounts_of, says_replicated
 from swarm_agent.model.volumes import Volume
 from swarm_agent.model.words import age_text
 
 from .rehearsal import Rehearsal
+from .replicas import SPREAD, is_replica
 from .services import survivors
 
 _ON_EVERY_HOST = ("/dev/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/", "/etc/localtime/", "/etc/timezone/")
@@ -48,6 +49,9 @@ def of_managers(run: Rehearsal) -> Iterator[LossFinding]:
 
 def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossFinding:
     name, recover = volume.name, f"swarmctl volume recover {run.host}"
+    if any(is_replica(run, user, name) for user in users):
+        remedy = f"after a loss for good, `{recover} --empty` replaces the slot"
+        return LossFinding("volume", name, OK, f"volume {name} is replicated by slots on other hosts", remedy)
     backup = backups.volume_backup(run.before, volume.id, run.node.id)
     if backup is not None:
         how = f"`{recover} --empty`, and load the dump" if backup.dump else f"`{recover}`"
@@ -61,7 +65,10 @@ def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossF
             else "give its service backups, such as with swarm.backup.repository=cluster"
         )
     if _is_one_of_several(run, name, users):
-        remedy = f"if the application replicates its data, `{recover} --empty` replaces the slot; otherwise, {remedy}"
+        if any(says_replicated(user.spec.labels) for user in users):
+            text = f"{text}; too few of the slots that replicate it run on other hosts"
+            return LossFinding("volume", name, WARNING, text, SPREAD, f"perhaps volume {name}")
+        remedy = f"if the slots replicate each other, label the service {REPLICATED}=true; otherwise, {remedy}"
         return LossFinding("volume", name, WARNING, f"{text}; other slots keep running", remedy, f"volume {name}")
     return LossFinding("volume", name, WARNING if backup else BAD, text, remedy, cost)
 

@@ -34,6 +34,10 @@ def findings(run: Rehearsal, names: Mapping[str, Collection[str]]) -> Iterator[L
         elif addresses & own:
             text = f"{name} also points to this host, so some clients wait or fail"
             yield LossFinding("name", name, WARNING, text, _FLOAT, f"some requests for {name}")
+        elif not addresses and name.endswith(".test") and any(floating.values()):
+            # RFC 6761 reserves these names, so DNS is not expected to know them.
+            text = f"{name} is a name for tests without an entry in DNS; another router can hold the floating address"
+            yield LossFinding("name", name, OK, text)
         elif not addresses or addresses - alive - dead:
             yield _unknown(name, min(addresses - alive - dead, default=""))
         else:

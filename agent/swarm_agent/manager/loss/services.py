@@ -17,9 +17,11 @@ from swarm_agent.model.levels import V0_6
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.runs import is_run
+from swarm_agent.model.volume_labels import REPLICATED, says_replicated
 from swarm_agent.model.words import counted, listed
 
 from .rehearsal import Rehearsal
+from .replicas import SPREAD, can_spare
 
 _ROOM = "add a host, or relax the service's constraints, reservations or limit of replicas for a node"
 
@@ -77,6 +79,8 @@ def _tasks(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
         yield finding(OK, text, "" if kept else "to avoid the gap, run replicas on two hosts")
     elif kept and mode_of(service.spec).is_per_node:
         yield finding(OK, f"{name} keeps running on {counted(kept, 'other host')}")
+    elif can_spare(run, service):
+        yield finding(OK, f"{name} keeps {kept} of {kept + lost} slots, which replicate each other")
     else:
         why, remedy = _obstacle(run, service, next((task for task in new if not is_running(task)), None))
         if left:
@@ -95,11 +99,12 @@ def _obstacle(run: Rehearsal, service: Service, task: Task | None) -> tuple[str,
             return "it runs on no other host", _ROOM
         return "its restart policy allows no replacement", "give it the restart policy `any` or `always`"
     if volumes := [one.name for one in owned(StoreLedger(run.after), task) if one.node_id == run.node.id]:
-        remedy = (
-            "none is needed if the application replicates its data between its slots"
-            if is_replicated_by_slots(service)
-            else f"after the loss, run `swarmctl volume recover {run.host}`; only a replicated database needs no help"
-        )
+        if not is_replicated_by_slots(service):
+            remedy = f"after the loss, run `swarmctl volume recover {run.host}`; a replicated database needs no help"
+        elif says_replicated(service.spec.labels):
+            remedy = SPREAD
+        else:
+            remedy = f"if its slots replicate each other, label it {REPLICATED}=true"
         return f"a task waits for the data of {listed(volumes)}", remedy
     if not task.node_id:
         return task.status.err, _ROOM

@@ -72,6 +72,7 @@ _ROWS = (
     Label("swarm.backup.max_pause", Place.SERVICE, 3),
     Label("swarm.volumes", Place.SERVICE, 3, (("local", 1),)),
     Label("swarm.volumes.scratch", Place.SERVICE, 1),
+    Label("swarm.volumes.replicated", Place.SERVICE, 1),
     Label("swarm.volumes.data", Place.SERVICE, 1),
     Label("swarm.volumes.content", Place.SERVICE, 1),
     Label("swarm.volumes.merged", Place.SERVICE, 1),

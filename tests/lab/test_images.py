@@ -17,7 +17,7 @@ from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 from tests.unit.collection.conftest import run_module
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.usefixtures("classic_store")]
 
 
 @pytest.fixture(scope="module")
@@ -156,23 +156,24 @@ def test_sharing_can_be_turned_off(first: Host) -> None:
 
 @pytest.fixture
 def containerd_store(first: Host, lab: Lab) -> Iterator[None]:
-    """host1 and host2 use the containerd image store, which is the default of engine 29. host3 keeps its store."""
+    """host1 and host2 use the containerd image store, which is the default of engine 29. host3 uses the classic one."""
     if int(first.engine("version --format {{.Server.Version}}").out.partition(".")[0]) < 28:
         pytest.skip("this engine has no complete containerd image store")
-    before = {host: host.exec("cat /etc/docker/daemon.json").json for host in (first, lab.host("host2"))}
+    usual = lab.home.load().store
 
-    def configure(options: dict[str, object]) -> None:
-        for host, old in before.items():
+    def configure(stores: dict[str, str]) -> None:
+        for name, store in stores.items():
+            host = lab.host(name)
             eventually(lambda host=host: not host.engine("ps -aq --filter label=com.docker.swarm.task").out)
-            restart = "cat > /etc/docker/daemon.json && systemctl reset-failed docker && systemctl restart docker"
-            host.exec(restart, stdin=json.dumps(old | options), timeout=120)
+            lab.use_store(store, on=[name])
 
-    configure({"features": {"containerd-snapshotter": True}})
-    for host in before:
+    configure({"host1": "containerd", "host2": "containerd", "host3": "classic"})
+    for host in (first, lab.host("host2")):
         host.engine("image prune --all --force")  # builds of an earlier run
     yield
     first.docker("service rm stores", check=False)
-    configure({})
+    configure(dict.fromkeys(lab.hosts, usual))
+    lab.images()
 
 
 def test_builds_reach_hosts_with_either_image_store(

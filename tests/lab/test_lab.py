@@ -78,7 +78,8 @@ def test_an_unknown_name_fails_with_an_error_instead_of_a_timeout(lab: Lab) -> N
 def test_a_nested_engine_runs_containers_and_publishes_ports(lab: Lab) -> None:
     host = engine_of(lab.host("host1"))
     lab.images("whoami", on=["host1"])
-    assert host.engine("info --format {{.Driver}}").out == "overlay2"
+    driver = {"containerd": "overlayfs", "classic": "overlay2"}[lab.home.load().store]
+    assert host.engine("info --format {{.Driver}}").out == driver
     host.engine("rm --force labtest", check=False)
     host.engine("run --detach --name labtest --publish 18080:80 --publish 18080:80/udp whoami")
     try:
@@ -100,6 +101,20 @@ def test_a_host_can_make_bridges_and_vxlan_devices(lab: Lab) -> None:
         "ip link add labbr0 type bridge && ip link add labvx0 type vxlan id 77 dstport 4790 nolearning proxy && "
         "ip link set labvx0 master labbr0 up; made=$?; ip link del labvx0; ip link del labbr0; exit $made"
     )
+
+
+def test_a_host_can_make_a_wireguard_device_without_the_kernels_help(lab: Lab) -> None:
+    lab.host("host1").exec("wireguard-go labwg0 > /dev/null 2>&1 && ip link delete labwg0")
+
+
+def test_a_running_engine_changes_its_image_store(lab: Lab) -> None:
+    host, usual = engine_of(lab.host("host1")), lab.home.load().store
+    try:
+        for store, driver in (("classic", "overlay2"), ("containerd", "overlayfs")):
+            lab.use_store(store, on=["host1"])
+            assert host.engine("info --format {{.Driver}}").out == driver
+    finally:
+        lab.use_store(usual, on=["host1"])
 
 
 # --- faults ----------------------------------------------------------------------------------------------------------

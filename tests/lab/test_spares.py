@@ -10,7 +10,7 @@ from tests.support.deploying import Project, project_cluster
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.usefixtures("classic_store")]
 
 SPARES = "/var/lib/swarm-agent/images/spares"
 PAGE = "curl -s --unix-socket /run/swarm-agent/docker.sock http://x/swarm-agent/v1/ui/state"

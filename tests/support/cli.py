@@ -23,6 +23,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.identity import host_nam
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
+from ansible_collections.swarm.lab.plugins.module_utils.stores import STORES
 
 from tests.support import registry, stand_ins, tiny
 
@@ -61,12 +62,16 @@ class Row:
 def up(home: Home, arguments: argparse.Namespace) -> int:
     """Create the hosts or reuse existing ones, and wait until they are ready."""
     host_names(arguments.hosts)
+    known = home.load()
     variables = {
         "lab_hosts": arguments.hosts,
         "lab_managers": arguments.managers,
         "lab_subnet": arguments.subnet,
-        "lab_engine": arguments.engine or engine_of(home.load().image) or NEWEST,
+        "lab_engine": arguments.engine or engine_of(known.image) or NEWEST,
     }
+    same_engine = variables["lab_engine"] == engine_of(known.image)
+    if store := arguments.store or (known.store if same_engine else ""):
+        variables["lab_image_store"] = store
     command = [_ansible_playbook(home.root), "playbooks/lab.yml", "--extra-vars", json.dumps(variables)]
     # `lab env` sets this variable to a file that `lab down` removes.
     environment = {name: value for name, value in os.environ.items() if name != "ANSIBLE_INVENTORY"}
@@ -250,6 +255,9 @@ def _parser() -> argparse.ArgumentParser:
     sub.add_argument("--managers", type=int, default=1, metavar="N", help="number of managers (default: 1)")
     sub.add_argument(
         "--engine", choices=ENGINES, help=f"Docker engine version (default: that of the existing hosts, or {NEWEST})"
+    )
+    sub.add_argument(
+        "--store", choices=STORES, help=f"image store (default: that of the existing hosts, or containerd for {NEWEST})"
     )
     sub.add_argument("--subnet", default="", metavar="CIDR", help="/24 subnet for the hosts (default: a free one)")
     add("down", down, "remove everything the lab created; the image stays cached")

@@ -207,6 +207,10 @@ class Lab:
         if self.home.load().cuts:
             hosts.set_cuts(self.home, lambda _: frozenset())
 
+    def use_store(self, store: str, on: Sequence[str] = ()) -> None:
+        """Give hosts (all when none is named) the `containerd` or `classic` image store. They lose their containers."""
+        hosts.use_store(self.home, store, on)
+
     def images(self, *names: str, on: Sequence[str] = ()) -> None:
         """Load tiny images (all when none is named) on hosts (all when none is named) that lack them."""
         archives = tiny.build(self.home, self.home.load().image, names or tiny.RECIPES)
@@ -240,9 +244,21 @@ class Lab:
 def lab() -> Iterator[Lab]:
     """Three hosts, ready. They stay for the next run, unless `pytest -n` made them for one of its processes."""
     lab = Lab.up(3)
+    if store := os.environ.get("LAB_STORE"):
+        lab.use_store(store)
     yield lab
     if WORKER != "gw0":
         run([str(ROOT / "tests" / "lab" / "lab"), "down"], timeout=300)
         return
     Lab().restore()  # reload, because tests may have added or removed hosts
     registry.stop(lab.home)
+
+
+@pytest.fixture(scope="module")
+def classic_store(lab: Lab) -> Iterator[None]:
+    """The hosts have the classic image store during a file's tests, unless LAB_STORE names the store of the run."""
+    before = lab.home.load().store or "classic"
+    lab.use_store(os.environ.get("LAB_STORE") or "classic")
+    yield
+    lab.restore()
+    lab.use_store(before)

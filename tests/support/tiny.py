@@ -6,8 +6,8 @@
     whoami:latest                  reports its container and its peer over HTTP and UDP (images/whoami.py)
 
 Each is an archive in `docker save` format, cached in `.cache/lab/tiny/`. Busybox and Python come from the host image,
-so nothing is downloaded. An archive's name contains a hash of its inputs. As usual, an image's id is the hash of its
-configuration, so the lab can check whether a host has the image without loading it.
+so nothing is downloaded. An archive's name contains a hash of its inputs. The image's comment repeats that name, so the
+lab can check whether a host has the image without loading it. The id would depend on the host's image store.
 """
 
 from __future__ import annotations
@@ -72,11 +72,10 @@ RECIPES = {
 
 @dataclass(frozen=True, slots=True)
 class Archive:
-    """An image on disk: its name, archive and id. `members` returns the parts that a registry needs."""
+    """An image on disk: its name and archive. `members` returns the parts that a registry needs."""
 
     name: str
     path: Path
-    image_id: str
 
     def members(self) -> tuple[bytes, list[bytes]]:
         """The configuration and the layers, as stored."""
@@ -107,12 +106,13 @@ def build(home: Home, host_image: str, names: Iterable[str]) -> list[Archive]:
 def load(host: str, engine_socket: Path, archives: Iterable[Archive], tell: Callable[[str], object]) -> list[str]:
     """Load missing images into a host's engine and return their names. `tell` gets a message before each load."""
     engine = ["docker", "--host", f"unix://{engine_socket}"]
-    present = attempt([*engine, "image", "ls", "--no-trunc", "--format", "{{.Repository}}:{{.Tag}} {{.ID}}"])
-    if present.returncode != 0:
+    archives = list(archives)
+    present = attempt([*engine, "image", "inspect", "--format", "{{.Comment}}", *(it.name for it in archives)])
+    if present.returncode != 0 and "no such image" not in present.stderr.lower():
         raise LabError(f"cannot reach the engine of {host} at {engine_socket}: run site.yml, then load the images")
     loaded = []
     for archive in archives:
-        if f"{archive.name} {archive.image_id}" not in present.stdout.splitlines():
+        if _comment(archive.path) not in present.stdout.splitlines():
             tell(f"{host}: loading {archive.name}")
             run([*engine, "load", "--quiet", "--input", str(archive.path)], timeout=_LOAD_SECONDS)
             loaded.append(archive.name)
@@ -147,9 +147,11 @@ def _build_one(home: Home, host_image: str, name: str) -> Archive:
             partial = path.with_suffix(".part")
             _write_archive(partial, name, recipe, _layer(home, host_image, recipe))
             partial.rename(path)
-    with tarfile.open(path) as archive:
-        [manifest] = json.loads(_member(archive, "manifest.json"))
-    return Archive(name, path, f"sha256:{manifest['Config'].removesuffix('.json')}")
+    return Archive(name, path)
+
+
+def _comment(archive: Path) -> str:
+    return f"made by the lab as {archive.stem}"
 
 
 def _write_archive(path: Path, name: str, recipe: Recipe, layer: bytes) -> None:
@@ -164,7 +166,7 @@ def _write_archive(path: Path, name: str, recipe: Recipe, layer: bytes) -> None:
             "StopSignal": recipe.stop_signal,
         },
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
-        "history": [{"created": _EPOCH, "comment": "made by the lab"}],
+        "history": [{"created": _EPOCH, "comment": _comment(path)}],
     }
     text = json.dumps(config, sort_keys=True).encode()
     config_name = f"{hashlib.sha256(text).hexdigest()}.json"

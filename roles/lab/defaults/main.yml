@@ -20,6 +20,11 @@ lab_subnet: ""
 # If only `lab_suite` is set, to bookworm or trixie, the hosts get the engine of that Debian release.
 lab_engine: "{{ {'bookworm': '20.10', 'trixie': '26.1'}[lab_suite] if lab_suite is defined else '28.5' }}"
 
+# The image store of container hosts: containerd, as in Docker 29, or classic. Older engines get the classic one.
+lab_image_store: >-
+  {{ 'classic' if lab_engine | string in ['20.10', '26.1']
+     else lookup('ansible.builtin.env', 'LAB_STORE') | default('containerd', true) }}
+
 # Mirrors of Debian for the hosts' packages. Empty: Debian's own.
 lab_mirrors: []
 

@@ -43,6 +43,12 @@ argument_specs:
         description: Debian release of the hosts. They get the engine of that release, unless O(lab_engine) is set.
         type: str
         choices: [bookworm, trixie]
+      lab_image_store:
+        description:
+          - Image store of the engines of container hosts. With the newest engine, the default is C(LAB_STORE) from the
+            environment, or C(containerd). With older engines it is C(classic).
+        type: str
+        choices: [containerd, classic]
       lab_mirrors:
         description: Debian mirrors or sources files for the image build. Empty means Debian's own.
         type: list

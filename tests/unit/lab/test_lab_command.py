@@ -13,4 +13,4 @@ def test_up_ignores_the_inventory_of_an_earlier_lab(tmp_path, monkeypatch):
     playbook.chmod(0o755)
     monkeypatch.setattr(cli, "_ansible_playbook", lambda _root: str(playbook))
     monkeypatch.setenv("ANSIBLE_INVENTORY", str(tmp_path / "removed.yml"))
-    assert cli.up(Home(tmp_path), argparse.Namespace(hosts=1, managers=1, subnet="", engine="")) == 7
+    assert cli.up(Home(tmp_path), argparse.Namespace(store=None, hosts=1, managers=1, subnet="", engine="")) == 7

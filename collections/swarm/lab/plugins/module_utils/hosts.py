@@ -27,7 +27,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import links
+from . import links, stores
 from .command import LabError, attempt, run
 from .engine import cli, docker, docker_attempt
 from .identity import (
@@ -51,6 +51,7 @@ _WATCHERS_PER_HOST = 16
 _TEST_HOSTS = 14  # in the four labs of `make test-deep`
 # Each host has this many hosts in /etc/hosts, so that it can also resolve hosts that are added later.
 _NAMED_HOSTS = 9
+_TUN = Path("/dev/net/tun")  # for wireguard-go
 _RESOLVER = "10.0.0.2"  # in the neighbour network that `lab-neighbours` builds inside each host
 
 
@@ -156,7 +157,8 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
         network = ipaddress.IPv4Network(_existing_subnet(home))
         hosts = {name: host_address(network, name) for name in host_names(count)}
         known = home.load()
-        home.save(State(str(network), image, hosts, frozenset(cut for cut in known.cuts if set(cut) <= set(hosts))))
+        cuts = frozenset(cut for cut in known.cuts if set(cut) <= set(hosts))
+        home.save(State(str(network), image, hosts, cuts, known.store))
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(lambda name: _create(home, name, network, image, key), todo.create))
             list(pool.map(lambda name: _resume(home, name), todo.start))
@@ -166,6 +168,16 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
         _apply_cuts(home)
         _pass_vrrp(network_name(home.identity), wanted=True)
         return todo
+
+
+def use_store(home: Home, store: str, names: Iterable[str] = ()) -> list[str]:
+    """Give the named hosts, or the whole lab, this image store. Returns the hosts that had the other one."""
+    with home.locked():
+        chosen = list(names) or list(home.update(store=store).hosts)
+        script = ["sh", "-c", stores.switch_script(store)]
+        with ThreadPoolExecutor(4) as pool:
+            outputs = pool.map(lambda name: run(command_in(home, name, script), timeout=300), chosen)
+            return [name for name, output in zip(chosen, outputs, strict=True) if output]
 
 
 def remove_all(home: Home) -> bool:
@@ -284,6 +296,7 @@ def _arguments(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str,
     names = sorted({*host_names(_NAMED_HOSTS), name}, key=lambda host: int(host.removeprefix("host")))
     # IPVS and other modules of the machine's kernel, where it has any.
     modules = ["--volume", "/lib/modules:/lib/modules:ro"] if Path("/lib/modules").is_dir() else []
+    tunnels = ["--device", str(_TUN)] if _TUN.exists() else []
     return [
         *("--hostname", name),
         *("--network", network_name(home.identity)),
@@ -300,6 +313,7 @@ def _arguments(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str,
         *("--volume", f"{volume_name(home.identity, name)}:/var/lib/docker"),
         *("--volume", "/var/lib/containerd"),
         *modules,
+        *tunnels,
         *("--env", "container=docker"),
         *("--env", f"LAB_AUTHORIZED_KEY={key}"),
         *("--env", f"LAB_RESOLVER={_RESOLVER}"),

@@ -36,12 +36,14 @@ class State:
     """The lab's stored settings.
 
     `image` is the hosts' image, `hosts` maps names to addresses, and `cuts` holds the directions that drop frames.
+    `store` is the image store of the hosts' engines.
     """
 
     subnet: str = ""
     image: str = ""
     hosts: dict[str, str] = field(default_factory=dict)
     cuts: frozenset[Link] = frozenset()
+    store: str = ""
 
     @property
     def network(self) -> ipaddress.IPv4Network:
@@ -90,7 +92,8 @@ class Home:
         """Read the stored state. Returns an empty state if the file is missing or unreadable, as after a killed run."""
         try:
             raw = json.loads((self.directory / "state.json").read_text())
-            return State(raw["subnet"], raw["image"], dict(raw["hosts"]), frozenset((a, b) for a, b in raw["cuts"]))
+            cuts = frozenset((a, b) for a, b in raw["cuts"])
+            return State(raw["subnet"], raw["image"], dict(raw["hosts"]), cuts, raw.get("store", ""))
         except (OSError, ValueError, KeyError, TypeError):
             return State()
 

@@ -24,6 +24,13 @@ options:
     description: A /24 for the lab's network. Empty means one derived from the checkout's path.
     type: str
     default: ""
+  image_store:
+    description:
+      - Image store of the hosts' engines. A running engine loses its containers when its store changes.
+      - Without this option, the hosts keep their store.
+    type: str
+    choices: [containerd, classic]
+    version_added: 0.7.0
   state:
     description: With V(absent), remove hosts, volumes and network.
     type: str
@@ -59,6 +66,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.lab.plugins.module_utils import engine, hosts
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home
+from ansible_collections.swarm.lab.plugins.module_utils.stores import STORES
 
 
 def actions_of(plan):
@@ -66,6 +74,18 @@ def actions_of(plan):
     words = [f"removed {name}" for name in plan.remove]
     words += ["created the network"] if plan.network else []
     return words + [f"created {name}" for name in plan.create] + [f"started {name}" for name in plan.start]
+
+
+def choose_store(home, store, plan, check_mode):
+    """Give the hosts an image store, and describe the change of those that existed before."""
+    if not store:
+        return []
+    known = home.load()
+    if check_mode:
+        switched = [] if known.store == store else list(known.hosts)
+    else:
+        switched = hosts.use_store(home, store)
+    return [f"gave {name} the {store} image store" for name in switched if name not in plan.create]
 
 
 def apply(home, params, check_mode):
@@ -83,7 +103,8 @@ def apply(home, params, check_mode):
         )
     else:
         plan = hosts.ensure(home, params["count"], params["subnet"], params["image"])
-    return {"changed": not plan.empty, "hosts": home.load().hosts, "actions": actions_of(plan)}
+    actions = actions_of(plan) + choose_store(home, params["image_store"], plan, check_mode)
+    return {"changed": bool(actions), "hosts": home.load().hosts, "actions": actions}
 
 
 def main():
@@ -93,6 +114,7 @@ def main():
             "image": {"type": "str"},
             "count": {"type": "int", "default": 3},
             "subnet": {"type": "str", "default": ""},
+            "image_store": {"type": "str", "choices": [*STORES]},
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
         },
         required_if=[("state", "present", ["image"])],

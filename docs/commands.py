@@ -23,6 +23,7 @@ sys.path[:0] = [str(ROOT / folder) for folder in ("agent", "controller", "collec
 
 from swarm_agent.cli.main import build_parser as swarmctl_parser  # noqa: E402
 from swarm_agent.identity import settings  # noqa: E402
+from swarm_cli.cluster_verbs import ON_HOSTS_ONLY  # noqa: E402
 from swarm_cli.main import parser as swarm_parser  # noqa: E402
 
 WRITTEN = "Written by `docs/commands.py`; do not edit it."
@@ -107,7 +108,8 @@ def command_page(parser: argparse.ArgumentParser, where: str, borrowed: Containe
         return f"swarmctl.md#swarmctl-{verb}" if verb in borrowed else f"#{prog.replace(' ', '-')}"
 
     own = [it for it in commands(parser) if it[0].prog.split()[1] not in borrowed]
-    listed = [row(f"[`{one.prog}`]({link(one.prog)})", summary) for one, summary in subcommands(parser)]
+    usable = [it for it in subcommands(parser) if not borrowed or it[0].prog.split()[1] not in ON_HOSTS_ONLY]
+    listed = [row(f"[`{one.prog}`]({link(one.prog)})", summary) for one, summary in usable]
     head = f"# {parser.prog}\n\n{WRITTEN} {parser.description}\n{where}\n{arguments(parser)}\n"
     return "".join([head, row("Command", "Purpose"), row("---", "---"), *listed, *(section(*it) for it in own)])
 

@@ -13,7 +13,7 @@ MAX_NAMES = 5  # of alerts that read alike
 
 _REMEDIES = {
     "node": "Start the host, or repair its network. If it is lost for good, switch it off and run "
-    "`swarm volume recover {}`, then `swarm host remove {}`.",
+    "`swarm volume recover {}`, then `swarm host rm {}`.",
     "service": "Run `swarm explain {}`.",
     "volume": "Run `swarm volume inspect {}`.",
     "backup": "Remove the cause, then run `swarm volume backup {}`.",

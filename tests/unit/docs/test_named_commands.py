@@ -1,0 +1,49 @@
+"""Each command that a message or the manual names exists, with its flags and arguments."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+
+from tests.named_commands import Refused, check, in_text, in_the_project
+
+needs_docker = pytest.mark.skipif(not shutil.which("docker"), reason="the docker client is not installed")
+
+
+@pytest.mark.parametrize("of_docker", [False, pytest.param(True, marks=needs_docker)], ids=["own", "docker"])
+def test_the_programs_accept_the_commands_that_texts_name(of_docker: bool) -> None:
+    named = [(place, command) for place, command in in_the_project() if (command.words[0] == "docker") == of_docker]
+    wrong = []
+    for place, command in named:
+        try:
+            check(command)
+        except Refused as refusal:
+            wrong.append(f"{place}: `{' '.join(command.words)}`: {refusal}")
+    assert len(named) > 100
+    if wrong:
+        advice = "Correct these commands. If a sentence runs on after one, put the command in backticks."
+        pytest.fail("\n".join([advice, *wrong]), pytrace=False)
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("Then run `swarm host remove {}`.", "no verb remove"),
+        ("wait, or run: swarm volume mv db", "no verb mv"),
+        ("swarmctl volume move {name} --abort ends it", "no flag --abort"),
+        ("`swarm deploy\n--dry`", "no flag --dry"),
+        ("`swarm status web`", "unrecognized arguments: web"),
+        ("`swarmctl volume import db`", "required"),
+        ("`swarm ps --format yaml`", "invalid choice"),
+        ("`swarmctl deploy`", "no verb deploy"),
+        ("C(swarm dns web)", "only `swarmctl dns` works"),
+        ("`ansible-playbook swarm.cluster.repair`", "no playbook"),
+        pytest.param("`docker node delete ${name}`", "no verb delete", marks=needs_docker),
+        pytest.param("run docker swarm leave --now", "no flag --now", marks=needs_docker),
+    ],
+)
+def test_a_wrong_command_is_found(text: str, reason: str) -> None:
+    [(_, command)] = in_text(text)
+    with pytest.raises(Refused, match=reason):
+        check(command)

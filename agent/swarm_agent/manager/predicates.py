@@ -9,6 +9,7 @@ from __future__ import annotations
 import enum
 from functools import cached_property
 
+from swarm_agent.model.checks import Effect, effect_on
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
@@ -107,8 +108,13 @@ def occupies_node(task: Task) -> bool:
 
 
 def accepts_tasks(node: Node | None) -> bool:
-    """The node gets new tasks: it is ready and active."""
-    return node is not None and node.status.state == "ready" and is_active(node)
+    """The node gets new tasks: it is ready and active, and no fault keeps them away."""
+    return node is not None and node.status.state == "ready" and is_active(node) and not is_unfit(node)
+
+
+def is_unfit(node: Node | None) -> bool:
+    """Whether a failed check keeps new tasks from the node."""
+    return node is not None and effect_on(node) >= Effect.REFUSE
 
 
 def is_active(node: Node) -> bool:

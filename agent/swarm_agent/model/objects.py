@@ -257,6 +257,26 @@ class DiskShortage(Object, frozen=True):
     full: bool = False
 
 
+FaultKey = tuple[str, str, str]
+
+
+class Fault(Object, frozen=True):
+    """A failed check of a host (checks.py). `subject`: what failed, such as a folder. `peer`: the id of another node
+    that it concerns. `detail`: what the test saw. `untested`: the test could not run. `lasting`: it is no brief one."""
+
+    check: str = ""
+    subject: str = ""
+    peer: str = ""
+    detail: str = ""
+    untested: bool = False
+    lasting: bool = False
+
+    @property
+    def key(self) -> FaultKey:
+        """What stays the same while the fault lasts."""
+        return self.check, self.subject, self.peer
+
+
 class NodeDescription(Object, frozen=True):
     hostname: str = ""
     platform: Platform = always(Platform)
@@ -297,6 +317,8 @@ class Node(Declared, frozen=True):
     renewed_at: str = msgspec.field(default="", name="_RenewedAt")
     # The addresses and routes that the host uses outside the cluster, as it last reported them.
     host_uses: list[HostUse] = msgspec.field(default_factory=list, name="_HostUses")
+    # What the host's checks have found, as of their last results.
+    faults: list[Fault] = msgspec.field(default_factory=list, name="_Faults")
 
 
 class Secret(Stored, frozen=True):

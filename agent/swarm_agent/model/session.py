@@ -13,6 +13,7 @@ import msgspec
 
 from . import levels
 from .backup_messages import BackupOrders, BackupReport
+from .checks import CheckReport
 from .host_use import HostUse
 from .image_copies import ImageOrders, ImageReport
 from .message import SessionMessage
@@ -62,7 +63,9 @@ class Hello(SessionMessage, frozen=True, tag="hello"):
 
 
 class Heartbeat(SessionMessage, frozen=True, tag="beat"):
-    pass
+    """`clock`: the host's time in nanoseconds since the epoch. Releases before 0.7 send none."""
+
+    clock: int = 0
 
 
 class Proof(SessionMessage, frozen=True, tag="proof"):
@@ -184,7 +187,18 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews | BackupReport | ImageReport
+FromNode = (
+    Hello
+    | Heartbeat
+    | Describe
+    | Statuses
+    | Proof
+    | VolumeReport
+    | RouterNews
+    | BackupReport
+    | ImageReport
+    | CheckReport
+)
 ToNode = (
     Welcome
     | Assignments

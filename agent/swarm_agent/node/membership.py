@@ -122,6 +122,7 @@ class Membership:
         self._parts.push_async_callback(lambda: end(*running))
         spawn(running, self.session.run(), "session")
         spawn(running, self._describer.watch(), "describe")
+        spawn(running, self.workload.checks.run(), "checks")
         spawn(running, self.renewal.run(), "renewal")
         spawn(running, self.role.run(), "role")
         spawn(running, self.samples.run(), "samples")

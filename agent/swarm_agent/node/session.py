@@ -14,6 +14,7 @@ import asyncio
 import logging
 import random
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -227,7 +228,7 @@ class SessionClient:
             if updates := self._news.take_statuses():
                 await self._post(socket, Statuses(updates=updates))
             if loop.time() >= last_beat + self._interval:
-                await self._post(socket, Heartbeat())
+                await self._post(socket, Heartbeat(clock=time.time_ns()))
                 last_beat = loop.time()
 
     def _describe(self) -> Describe:

@@ -29,6 +29,7 @@ from swarm_agent.volumes import moves
 from swarm_agent.volumes.keeper import VolumeKeeper
 from swarm_agent.worker.worker import Worker
 
+from .checks.runner import HostChecks
 from .local_node import Host
 from .news import NodeNews
 
@@ -48,6 +49,7 @@ class Workload:
         save_state: SaveState,
     ) -> None:
         settings, folder, engine = host.settings, host.folder, host.engine
+        self.checks = HostChecks(news.publish)
         self.images = ImageSharing(
             folder.images,
             engine,

@@ -17,7 +17,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
-from . import disks, floating, images, notifications
+from . import disks, faults, floating, images, notifications
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
@@ -35,8 +35,9 @@ EVENTS = 200
 BATCH_SIZE = 50
 """Number of services summarized between yields to the event loop."""
 
-_KINDS = ("cluster", "node", "disk", "image", "volume", "service", "data", "backup", "address", "route", "notification")
-"""The order of problems of one severity: causes come before their effects."""
+_EFFECTS = ("disk", "image", "volume", "service", "data", "backup", "address", "route", "notification")
+_RANKS = {"cluster": -2, "node": -1} | {kind: rank for rank, kind in enumerate(_EFFECTS, start=1)}
+"""The order of problems of one severity: causes come before their effects. The hosts' checks have rank 0."""
 
 _NOUNS = {"service": ("service", "data"), "volume": ("volume",), "backup": ("backup",)}
 """What the summary counts, with the kinds of their problems."""
@@ -185,10 +186,11 @@ class OverviewTracker:
         problems += self._node_problems.values()
         problems += [service.problem for service in services if service.problem is not None]
         problems += (*self._volumes.problems(), *self._routes.problems())
+        problems += faults.problems(view)
         problems += (*disks.problems(view, now), *images.problems(view, now))
         problems += notifications.problems(view, now)
         problems += floating.problems(view, now)
-        problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))
+        problems.sort(key=lambda one: (one.severity != "bad", _RANKS.get(one.kind, 0), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"
         text = _sentence(len(services), busy, problems, len(self._routes.troubled()))
@@ -214,9 +216,12 @@ def _sentence(services: int, busy: int, problems: Sequence[Problem], routes: int
     down = sum(problem.kind == "node" for problem in problems)
     counts = {noun: len({one.id for one in problems if one.kind in kinds}) for noun, kinds in _NOUNS.items()}
     counts["route"] = routes
+    failing = [problem for problem in problems if problem.kind not in _RANKS]
     nouns = [counted(count, noun) for noun, count in counts.items() if count]
     parts = [counted(down, "host is down", "hosts are down")] if down else []
+    parts += [failing[0].text] if failing else []
     if nouns:
         listed = " and ".join(filter(None, (", ".join(nouns[:-1]), nouns[-1])))
         parts.append(f"{listed} {'needs' if sum(counts.values()) == 1 else 'need'} attention")
-    return " and ".join(parts) or problems[0].text[0].upper() + problems[0].text[1:]
+    text = " and ".join(parts) or problems[0].text
+    return text if text.startswith(problems[0].name + " ") else text[0].upper() + text[1:]

@@ -1,8 +1,8 @@
 """The leader's end of all node sessions: tracks nodes, sends assignments and receives task states.
 
-The dispatcher writes three things to the store: node status and description, the observed state of assigned tasks, and
-the ORPHANED state. See session.py for the messages from nodes, assignments.py for those to nodes, liveness.py for
-failure detection, and task_reports.py for the batching of reports.
+The dispatcher writes three things to the store: node status, description and faults, the observed state of assigned
+tasks, and the ORPHANED state. See session.py for the messages from nodes, assignments.py for those to nodes,
+liveness.py and faults.py for failure detection, and task_reports.py for the batching of reports.
 
 A node that is down may still run its tasks. The orchestrators replace them, and a returning node finds its old tasks
 with desired state SHUTDOWN. After ORPHAN_AFTER, the node's unfinished tasks become ORPHANED, which frees their
@@ -35,6 +35,7 @@ from swarm_agent.store.view import Change
 
 from . import rivals
 from .assignments import Outbox, heartbeat_period, nodes_to_notify
+from .faults import FaultKeeper
 from .liveness import Gossip
 from .session import Channel, RefusedError, Session, SessionContext
 from .task_reports import Reports
@@ -76,6 +77,7 @@ class Dispatcher(SingleLoop):
         self._context = SessionContext(store, clock, self._reports, self._seat)
         self._nodes = self._context.liveness
         self.reports = self._context.host_reports
+        self._faults = FaultKeeper(store, self.reports, self._context.clocks, self.is_connected)
         self._leads = False
 
     async def start(self) -> None:
@@ -88,6 +90,7 @@ class Dispatcher(SingleLoop):
         await super().start()
         await self._orphans.start()
         await self._reports.start()
+        await self._faults.start()
 
     async def stop(self) -> None:
         """End all sessions; nodes look for the next leader."""
@@ -97,6 +100,7 @@ class Dispatcher(SingleLoop):
         await super().stop()
         await self._orphans.stop()
         await self._reports.stop()
+        await self._faults.stop()
 
     async def session(self, node_id: str, channel: Channel) -> None:
         """Serve a node's connection until it ends. Returns at once if this manager does not lead. The caller
@@ -112,6 +116,7 @@ class Dispatcher(SingleLoop):
             if self._sessions.get(node_id) is session:
                 del self._sessions[node_id]
                 self.reports.forget(node_id)
+                self._context.clocks.forget(node_id)
                 if session.closed_by_node:
                     self._nodes.closed(node_id, self._now())
 

@@ -44,12 +44,13 @@ from swarm_agent.model.session import (
     encode_message,
     encode_refusal,
 )
-from swarm_agent.model.times import rfc3339
+from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
 from . import reported
 from .assignments import Outbox
+from .clocks import Clocks
 from .liveness import Liveness
 from .task_reports import Reports
 
@@ -92,6 +93,7 @@ class SessionContext:
     reports: Reports
     seat: Callable[[Session], Awaitable[None]]  # makes a session its node's only one; raises SessionError
     liveness: Liveness = field(default_factory=Liveness)
+    clocks: Clocks = field(default_factory=Clocks)
     host_reports: HostReports = field(default_factory=HostReports)
     descriptions: reported.RateLimit = field(default_factory=reported.RateLimit)
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(WRITERS))
@@ -187,9 +189,15 @@ class Session:
                 log.debug("skipped a message of the unknown type %.64r from node %s", message.type, self.node_id)
             elif isinstance(message, Hello):
                 raise SessionError("unexpected Hello within a session")
-            elif not isinstance(message, Heartbeat) and not self._ended.done():
-                self._context.host_reports.add(self.node_id, message)
+            elif not self._ended.done():
+                self._note(message)
         self.closed_by_node = True
+
+    def _note(self, message: FromNode) -> None:
+        if not isinstance(message, Heartbeat):
+            self._context.host_reports.add(self.node_id, message)
+        elif message.clock:
+            self._context.clocks.read(self.node_id, message.clock / SECOND, self._loop.time())
 
     async def _register(self, hello: FromNode | UnknownMessage) -> None:
         """Mark the node ready, and store its address and description."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 
 from swarm_agent.manager.predicates import Mode, evicts_tasks, has_ended, is_active, is_running, mode_of
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
+from swarm_agent.model.checks import Effect, effect_on
 from swarm_agent.model.extensions import DEPENDS_ON
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.states import TaskState
@@ -55,6 +56,10 @@ def plan_service(plan: ServicePlan, memory: UpdateMemory) -> None:
             plan_global(plan, memory)
         case Mode.REPLICATED_JOB | Mode.GLOBAL_JOB:
             plan_job(plan)
+
+
+def _standing(node: Node) -> tuple[str, Effect]:
+    return node.status.state, effect_on(node)
 
 
 class Orchestrator:
@@ -149,7 +154,7 @@ class Orchestrator:
                 # Enforce first, so that an unfit task is rejected with a reason instead of starting an update.
                 self._held_back.add(node_id)
                 return
-        elif old is not None and new is not None and old.status.state == new.status.state:
+        elif old is not None and new is not None and _standing(old) == _standing(new):
             return
         self._mark_services_of(node_id)
 

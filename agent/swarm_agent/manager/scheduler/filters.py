@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from swarm_agent.manager.predicates import is_active
-from swarm_agent.model import constraints
+from swarm_agent.model import checks, constraints
 from swarm_agent.model.encryption import can_encrypt, is_encrypted
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.specs import Mount, Placement, Platform, Resources
@@ -172,6 +172,7 @@ def _not_available(node: Node) -> Iterator[str]:
     if not is_active(node):
         words = {"drain": "the node is drained", "pause": "the node is paused"}
         yield words.get(node.spec.availability, f"availability is {node.spec.availability}")
+    yield from checks.refusals(node)
 
 
 def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:

@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from swarm_agent.manager.predicates import accepts_tasks, is_live, occupies_node
+from swarm_agent.model.checks import Effect, effect_on
 from swarm_agent.model.constraints import ENGINE_LABEL, NODE_LABEL
 from swarm_agent.model.disks import disk_is_short
 from swarm_agent.model.objects import ZERO_TIME, Node, Task
@@ -59,7 +60,7 @@ class NodeInfo:
         self.id = node.id
         self.node = node
         self.available = accepts_tasks(node)
-        self.short = disk_is_short(node)
+        self.avoided = disk_is_short(node) or effect_on(node) >= Effect.AVOID
         self.labels = {NODE_LABEL + name: value for name, value in node.spec.labels.items()}
         self.labels |= {ENGINE_LABEL + name: value for name, value in node.description.engine.labels.items()}
         self.tasks: dict[str, Task] = {}
@@ -214,7 +215,7 @@ class NodeSet:
 
 
 _load = operator.attrgetter("active", "turn")
-_offers = operator.attrgetter("status", "spec", "description")
+_offers = operator.attrgetter("status", "spec", "description", "faults")
 
 
 def _uses(task: Task) -> tuple[object, ...]:

@@ -1,8 +1,8 @@
 """Spreading: chooses which eligible node gets the next task of a group.
 
 Tasks are placed one at a time on the best node. Nodes with many recent failures of this service version rank last,
-and those with a short disk just before them. Among the rest, the node with the fewest tasks of the service wins, then
-the one with the fewest tasks in total.
+and those with a short disk or a fault just before them. Among the rest, the node with the fewest tasks of the service
+wins, then the one with the fewest tasks in total.
 
 Placement preferences split the nodes into *parts* by label value; a missing label counts as a separate value. At each
 level, a task goes to the part that has room and the fewest tasks of the service. The result matches Swarm's evenly
@@ -27,7 +27,7 @@ MAX_LEVELS = 64
 """Maximum number of preferences that the search uses. It recurses once for each, and Python limits recursion."""
 
 Rank = tuple[Any, ...]
-"""Orders the nodes, smaller is better: on each level whether its disk is short and the service's tasks in its part;
+"""Orders the nodes, smaller is better: on each level whether it is avoided and the service's tasks in its part;
 then penalty, tasks of the service, total tasks, `turn`, and the node itself.
 `turn` is unique, so nodes are never compared."""
 
@@ -79,7 +79,7 @@ class Search:
         service_id = self.demand.service_id
         tasks = sum(info.by_service[service_id] for info in nodes if service_id in info.by_service)
         for count, rank in enumerate(self._spread(nodes, labels), start=tasks):
-            yield rank[-1].short, count, *rank
+            yield rank[-1].avoided, count, *rank
 
     def _best_first(self, nodes: list[NodeInfo]) -> Iterator[Rank]:
         """The rank of the best node for each next task. `nodes` are in order of load."""
@@ -102,4 +102,5 @@ class Search:
 
     def _rank(self, info: NodeInfo) -> Rank:
         penalty = info.penalty(self.demand.key, self._now) if info.failures else 0
-        return penalty + info.short, info.by_service.get(self.demand.service_id, 0), info.active, info.turn, info
+        of_service = info.by_service.get(self.demand.service_id, 0)
+        return penalty + info.avoided, of_service, info.active, info.turn, info

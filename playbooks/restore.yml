@@ -7,6 +7,9 @@
 # first (docker swarm leave --force). Use `docker node rm` to remove nodes that do not come back. For a host with
 # several addresses, set the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
 # For a scheduled state backup, give swarm_backup_repository instead of swarm_backup_file.
+- name: Choose the become method
+  ansible.builtin.import_playbook: choose_sudo.yml
+
 - name: Collect the state backups that the hosts keep
   hosts: managers:workers
   become: true

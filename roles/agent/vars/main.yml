@@ -13,7 +13,7 @@ agent_unit: |
   [Service]
   Type=notify
   # The agent itself may not load kernel modules.
-  ExecStartPre=-+/sbin/modprobe -abq ip_vs wireguard
+  ExecStartPre=-+/sbin/modprobe -abq ip_vs wireguard tun
   # The agent filters only the ingress bridge. Loading the module would turn that on for all bridges of the host.
   ExecStartPre=-+/bin/sh -c 'test -d /proc/sys/net/bridge || \
     { /sbin/modprobe -bq br_netfilter && echo 0 | tee /proc/sys/net/bridge/bridge-nf-call-* >/dev/null; }'
@@ -22,7 +22,7 @@ agent_unit: |
   RestartSec=200ms
   # On a slow machine, such as an emulated one, the start can take minutes.
   TimeoutStartSec=10min
-  # Stop only the agent. Containers belong to the engine.
+  # Stop only the agent. Containers belong to the engine, and wireguard-go keeps carrying their traffic.
   KillMode=process
   # systemd keeps the DNS sockets, two for each network, while the agent restarts.
   FileDescriptorStoreMax=4096
@@ -61,6 +61,8 @@ agent_unit: |
   DevicePolicy=closed
   DeviceAllow=char-* m
   DeviceAllow=block-* m
+  # For wireguard-go, where the kernel lacks WireGuard.
+  DeviceAllow=/dev/net/tun rw
   ProtectClock=yes
   ProtectControlGroups=yes
   ProtectKernelLogs=yes

@@ -27,6 +27,7 @@ APPARMOR = ("/sys/kernel/security/apparmor", "/sys/module/apparmor/parameters/en
 ENGINE_SOCKET = "/run/docker.sock"
 AGENT = "/opt/swarm-agent/current"
 ROUTER = "swarm-router"
+WIREGUARD_PROGRAMS = ("wireguard-go", "wireguard")  # distributions give it either name
 VIRTUAL = re.compile(r"^(lo|docker|br-|veth|virbr|vxlan|cni|flannel|sw)")
 RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
 OVERLAY_LABEL = "com.docker.swarm.network.id"  # on the engine's bridge network of each overlay
@@ -147,7 +148,7 @@ def listening(ports, everywhere=False):
                 elif found[port] == "the kernel":  # another HAProxy can share the port, and must be named
                     found[port] = ROUTER
     for port in ("4789/udp", "4790/udp") if os.path.exists(AGENT) else ():
-        if found.get(port) == "the kernel":
+        if found.get(port) in ("the kernel", *WIREGUARD_PROGRAMS):
             found[port] = "swarm-agent"
     return found
 

@@ -66,10 +66,10 @@ clean: down ## like `down`, and also remove the tests' hosts, the caches and the
 ##@ Tests, from quick to slow (tests/suites.py assigns each test to one)
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
-test test-share: export LAB_NAME = test
+test test-share test-change: export LAB_NAME = test
 # The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
-test test-share: export GOGC = 400
-check test test-share: export PYTHONPATH = $(CURDIR)/tests/startup
+test test-share test-change: export GOGC = 400
+check test test-share test-change: export PYTHONPATH = $(CURDIR)/tests/startup
 
 check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the unit tests that need no engine
 	@$(BIN)/python -m tests.summary --suite check -- $(MAKE) lint-python lane-unit
@@ -77,7 +77,10 @@ check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the uni
 test: $(VENV)/.made ## does the product work? `check`, the simulations, the tutorial under faults, and the main journeys on real hosts
 	@$(BIN)/python -m tests.summary --suite check --suite test -- $(MAKE) lane-journeys
 
-test-share: $(VENV)/.made ## may this land? One share of the other tests: SHARE=1 to 7, or the one that the commit chooses
+test-change: $(VENV)/.made ## may this land? The other tests that cover the change (SINCE=COMMIT), and more in rotation
+	@$(BIN)/python -m tests.choice $(if $(SINCE),--since $(SINCE))
+
+test-share: $(VENV)/.made ## one share of the other tests: SHARE=1 to 7, or the one that the commit chooses
 	@$(BIN)/python -m tests.shares $(SHARE)
 
 test-deep: $(VENV)/.made ## all shares, one after the other

@@ -28,6 +28,9 @@ ALONE = ("tests/lab/test_rolling_load.py", "tests/operations/test_upgrade_projec
 OLDEST = ("tests/beside/", "tests/engines/", "tests/operations/test_engine_upgrade.py")
 """Each needs new hosts with the oldest engine. They are in one share, so that only one builds the hosts' image."""
 
+OLD_IMAGE = 90  # seconds to build it
+SET_UP = 10  # seconds that even the shortest file is taken to add
+
 
 def deep_files() -> list[str]:
     files = (str(path.relative_to(ROOT)) for path in ROOT.glob("tests/**/test_*.py"))
@@ -38,6 +41,11 @@ def deep_files() -> list[str]:
 def cost(files: Collection[str], seconds: Mapping[str, int]) -> float:
     """The seconds that these files add to a share."""
     return sum(seconds.get(file, DEFAULT) / (1 if file.startswith(ALONE + OLDEST) else LABS) for file in files)
+
+
+def time_of(files: Collection[str], seconds: Mapping[str, int]) -> float:
+    """The seconds of a run of these files."""
+    return cost(files, seconds) + OLD_IMAGE * any(file.startswith(OLDEST) for file in files)
 
 
 def divide(files: Collection[str], seconds: Mapping[str, int]) -> dict[int, list[str]]:
@@ -65,6 +73,13 @@ def commands(files: Collection[str], lab_name: str) -> Iterator[list[str]]:
     yield down
 
 
+def run(files: Collection[str], name: str) -> int:
+    """Run deep files, and keep their results under this name."""
+    os.chdir(ROOT)
+    subprocess.run(["make", "hosts"], check=True)  # installs programs and starts this machine's engine
+    return summary.run(commands(files, os.environ.get("LAB_NAME") or "test"), ["deep"], name)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description="Run one share of the deep tests.")
     parser.add_argument("number", nargs="?", type=int, choices=NUMBERS)
@@ -78,9 +93,7 @@ def main() -> int:
     number = arguments.number or NUMBERS[commit_number() % len(NUMBERS)]
     title = f"Share {number} of {len(NUMBERS)}. To repeat it: make test-share SHARE={number}"
     print(title, flush=True)
-    os.chdir(ROOT)
-    subprocess.run(["make", "hosts"], check=True)  # installs programs and starts this machine's engine
-    code = summary.run(commands(shares[number], os.environ.get("LAB_NAME") or "test"), ["deep"], f"share-{number}")
+    code = run(shares[number], f"share-{number}")
     print(title)
     return code
 

@@ -63,7 +63,7 @@ def _section(title: str, lines: Iterable[str]) -> list[str]:
 def _left_out(suites: Collection[str]) -> Iterator[str]:
     yield from (command for name, command in SUITES.items() if name not in suites)
     if "deep" in suites:
-        yield "the other shares"
+        yield "the other deep files"
     yield "make test-release"
 
 

@@ -1,0 +1,109 @@
+"""Says which deep test files cover which sources, so that CI can run those first that cover a change.
+
+Each row has patterns of sources, and patterns of the test files' names without `test_` and `.py`. A source is covered
+by all rows that match it. A test file also covers itself, and the helpers that it imports from `tests/`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import PurePath
+
+from tests.durations import ROOT
+
+FOLDERS = {
+    "A/": "agent/swarm_agent/",
+    "P/": "collections/swarm/cluster/plugins/",
+    "U/": "collections/swarm/cluster/plugins/module_utils/",
+    "S/": "controller/swarm_cli/",
+}
+"""The short forms in the patterns of sources."""
+
+ROWS = (
+    # The agent
+    ("A/api/* A/engine.py", "services stack other_clients released_clients cli_beside_swarm engines anywhere"),
+    ("A/activation.py A/daemon.py A/api/listener.py A/worker/socket_mounts.py", "agent_socket real_stack"),
+    ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments"),
+    ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/proxy.py A/*/runs.py", "project_verbs anywhere"),
+    ("A/*backup*", "backups backup_host cluster_backups cluster_repository restic"),
+    ("A/cli/* A/manager/explain.py A/model/extensions.py", "beyond"),
+    ("A/dataplane/* A/network/* A/netlink.py A/model/rows.py", "network_* wire conntrack firewall data_path_guard"),
+    ("A/dataplane/* A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),
+    ("A/*encryption* A/*wireguard*", "encrypted_*"),
+    ("A/dns/* A/resolvers.py", "dns"),
+    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_page page_gateway page_build"),
+    ("A/gossip/* A/management/* A/manager/dispatcher/*", "failures hostile_member moving growth"),
+    ("A/identity/* A/pki/* A/manager/root_rotation.py", "pki moving repairs"),
+    ("A/images/* A/transfers/* A/manager/image* A/worker/pull*", "images image_transfer spares disk_upkeep"),
+    ("A/manager/allocator/* A/model/overlaps.py U/overlaps.py", "host_addresses network_cluster"),
+    ("A/manager/control/* A/model/specs.py", "services stack cli_beside_swarm"),
+    ("A/manager/loss/* A/notifications/*", "lost_host"),
+    ("A/manager/orchestrator/* A/manager/scheduler/*", "services beyond start_order rolling_load"),
+    ("A/manager/routes/* A/pki/sites.py A/pki/dns_providers.py", "acme acme_* router"),
+    ("A/model/* A/store/* A/manager/level_raiser.py tests/releases/*", "upgrade_from_release"),
+    ("A/node/* A/raft/* A/store/*", "managers failures linearizability"),
+    ("A/router/* A/model/route* A/model/http_labels.py A/model/guard_cover.py", "router router_* real_servers"),
+    ("A/*floating* U/router_address.py U/router_vrrp.py", "floating_address failover"),
+    ("A/*volume*", "volumes volume_hosts rounds"),
+    ("A/worker/*", "worker_engine task_files task_mounts engines"),
+    ("A/*folder* A/worker/merg* A/worker/content* P/*folder* U/deployment/merges.py", "*_folders mediawiki"),
+    # The collection, the playbooks and the command
+    ("P/*", "sanity"),
+    ("P/modules/* U/service* U/declare.py U/blob* P/plugin_utils/community_docker.py", "modules community_docker"),
+    ("P/plugin_utils/compose/*", "compose_reference beside_compose"),
+    ("U/deployment/* U/stack* S/project/deploy.py", "deploy deploy_outcomes kept_folders upgrade_project"),
+    ("S/project/*", "project_verbs"),
+    ("S/manager.py S/connection.py S/endpoint.py P/plugin_utils/tunnel.py P/inventory/*", "ssh_ways"),
+    ("S/hosts/* S/clusters.py", "one_command"),
+    ("playbooks/* roles/*", "playbook_lint"),
+    ("playbooks/* roles/cluster/* roles/node/* U/membership.py", "site verbs"),
+    ("roles/preflight/* U/preflight.py U/hostfacts.py U/supported.py", "preflight"),
+    ("roles/engine/* P/modules/swarm_engine.py U/engineconfig.py", "kept_containers engine_upgrade"),
+    ("roles/agent/* P/modules/swarm_agent.py U/agent* U/router_*", "site repairs router_and_volumes"),
+    ("playbooks/*upgrade* agent/requirements.txt", "upgrade_*"),
+    ("*netcheck* U/netprobe.py", "netcheck"),
+    ("collections/package.py agent/package.py pyproject.toml", "first_hour one_command"),
+    # The examples and the lab
+    ("examples/notes/*", "example"),
+    ("examples/notes-ha/* docs/guide/database-failover.md", "failover failover_operations"),
+    ("collections/swarm/lab/* roles/lab/*", "lab"),
+    ("tests/beside/*", "cli_beside_swarm hosts_afterwards"),
+)
+
+
+def name_of(file: str) -> str:
+    """A deep file's name in the rows."""
+    return PurePath(file.partition("[")[0]).stem.removeprefix("test_")
+
+
+def expanded(pattern: str) -> str:
+    return FOLDERS.get(pattern[:2], pattern[:2]) + pattern[2:]
+
+
+@cache
+def _helpers(file: str) -> frozenset[str]:
+    """The paths of the modules of `tests` that a test file imports."""
+    modules = set()
+    for package, names in re.findall(r"^from (tests[\w.]*) import (\([^)]*|.*)", (ROOT / file).read_text(), re.M):
+        modules |= {package, *(f"{package}.{name}" for name in re.findall(r"\w+", names))}
+    return frozenset(f"{module.replace('.', '/')}.py" for module in modules)
+
+
+def covering(path: str, files: Collection[str]) -> set[str]:
+    """The deep files that cover a path of the checkout."""
+    names = [
+        name
+        for sources, tests in ROWS
+        if any(fnmatchcase(path, expanded(source)) for source in sources.split())
+        for name in tests.split()
+    ]
+    return {
+        file
+        for file in files
+        if any(fnmatchcase(name_of(file), name) for name in names)
+        or path == (own_path := file.partition("[")[0])
+        or path in _helpers(own_path)
+    }

@@ -32,6 +32,7 @@ class Step(TypedDict):
     volumes: list[str]  # those that the cluster can manage
     external: list[str]  # the volumes that the project does not define
     local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
+    addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names
     blank_env_files: NotRequired[list[str]]  # the FILE:LINE: KEY of each env file that has no text
     places: dict[str, str]  # FILE:LINE: KEY for fields of its spec; "" has the service's own
 

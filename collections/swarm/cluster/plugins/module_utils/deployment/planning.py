@@ -22,7 +22,19 @@ from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors imp
     second_writer,
 )
 
-from . import gaps, guards, hosts, kept_folders, merges, ownership, project_folders, route_moves, storage, writes
+from . import (
+    gaps,
+    guards,
+    hosts,
+    kept_folders,
+    merges,
+    ownership,
+    project_folders,
+    public_ports,
+    route_moves,
+    storage,
+    writes,
+)
 from .changes import BuildImage, DeclareService, Plan, Remove
 from .desired import ALLOW_EMPTY, Desired, Json, Options
 from .kept_folders import Folders
@@ -38,6 +50,7 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     """The changes that take the cluster from `state` to `desired`."""
     plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
     plan.warnings += [*guards.losses(plan), *guards.of_older_agents(state, plan)]
+    plan.warnings += public_ports.open_databases(desired, state, plan)
     if options.drop_writes:
         plan.warnings += writes.losses(state, plan)
     else:
@@ -73,6 +86,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
     _tell_about_restarts(desired, state, plan)
+    plan.notes += public_ports.openings(state, plan)
     if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
         plan.warnings.append("all services see the aliases under links until all hosts are upgraded")
     return plan

@@ -8,9 +8,10 @@ from __future__ import annotations
 import struct
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 from .desired import Json
+from .public_ports import limited_to
 
 LOG_LINES = 20
 
@@ -23,7 +24,7 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
         # The cluster keeps the order of the ports when it fills in their numbers.
         pairs = zip(read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or [], strict=False)
         ports = [
-            (port, _limited_to(service, declared) or sorted(up.values()))
+            (port, limited_to(service, declared) or sorted(up.values()))
             for declared, port in pairs
             if port.get("PublishMode") != "host"
         ]
@@ -41,12 +42,6 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
             for port, answering in ports
         ]
     return found
-
-
-def _limited_to(service: Json, port: Json) -> list[str]:
-    labels, ending = labels_of(service), f":{port.get('PublishedPort') or ''}:{port['TargetPort']}/{port['Protocol']}"
-    own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
-    return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
 
 
 def urls_of(routes: list[Json], services: set[str]) -> list[Json]:

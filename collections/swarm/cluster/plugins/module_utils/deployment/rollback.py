@@ -22,7 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_table import
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of, mode_options
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS
 
-from . import guards, progress, route_moves
+from . import guards, progress, public_ports, route_moves
 from .changes import CreateNetwork, DeclareService, Plan, Remove, Revive
 from .desired import Json, Options
 from .merges import order_for
@@ -78,7 +78,8 @@ def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
         for name in sorted(once & kept.keys())
         if not mode_of(kept[name]["Spec"]).endswith("-job") and kept[name]["Spec"] != state.spec(state.short(name))
     ]
-    plan.warnings += guards.losses(plan)
+    plan.warnings += [*guards.losses(plan), *public_ports.reopened_databases(plan)]
+    plan.notes += public_ports.openings(state, plan)
     plan.notes.append("No data changes: volumes and databases stay as newer versions have left them.")
     if any(FILES in labels_on(mount) for change in declared.values() for mount in mounts_in(change.spec)):
         plan.notes.append("Merged folders get that deployment's files, except those that a task has changed.")

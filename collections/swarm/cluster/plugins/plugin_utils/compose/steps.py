@@ -56,6 +56,7 @@ def step_of(service: Node, params: dict[str, Any], after: dict[str, str], build:
         # The project's own have the stack's label.
         external=[mount["source"] for mount in params["mounts"] if is_plain_volume(mount) and "labels" not in mount],
         local=local,
+        addressed_ports=[item.get("target") for item in service["ports"] if item.get("host_ip")],
         places=_places(service),
     )
 

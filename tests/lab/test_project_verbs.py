@@ -1,8 +1,11 @@
 """The day's work on a deployed project, over ssh, with tasks on other hosts than the manager."""
 
+import contextlib
+import hashlib
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 
@@ -216,6 +219,56 @@ def test_a_dump_is_piped_into_a_task_after_a_move_down_and_a_rollback(shop):
     shop.type("swarm volume dump shop_data | swarm exec db sh -c 'cat >> /data/rows'")
     assert in_db(shop, "cat /data/rows") == "later\nsaved" and "no changes" in shop.deploy()
     eventually(lambda: "dump" not in shop.type("swarm volume ls"))
+
+
+SERVERS = {
+    7001: "nc -ll -p 7001 -e sha256sum",
+    7002: "nc -ll -p 7002 -e sh -c 'hostname; exec cat'",
+    7003: "httpd -p 127.0.0.1:7003 -h /etc",
+}
+
+
+def serve(shop, *ports):
+    for port in ports:
+        shop.type(f"swarm exec -d --index 2 web.app {SERVERS[port]}")
+        eventually(lambda port=port: f":{port} " in shop.type("swarm exec --index 2 web.app netstat -ltn"))
+
+
+@contextlib.contextmanager
+def forwarded(shop, *ports):
+    """Yield a function that connects to a port of the second replica."""
+    with shop.started(f"exec swarm forward --index 2 web.app {' '.join(f':{port}' for port in ports)}") as process:
+        local = {port: int(process.stdout.readline().split()[0].partition(":")[2]) for port in ports}
+        yield lambda port: socket.create_connection(("127.0.0.1", local[port]), timeout=60)
+        os.killpg(process.pid, signal.SIGINT)
+        assert process.wait() == 130 and "Traceback" not in process.stderr.read()
+
+
+def test_a_forwarded_port_carries_exact_bytes_and_follows_its_replica(shop):
+    serve(shop, *SERVERS)
+    assert "nothing listens on TCP port 7000; the task listens on 7001, 7002" in shop.type(
+        "swarm forward --index 2 web.app :7000", code=1
+    )
+    noise = (shop.folder / "noise").read_bytes()
+    with forwarded(shop, *SERVERS) as connect, connect(7002) as idle:
+        name = idle.makefile().readline()  # the server speaks first
+        assert name.strip() == shop.type("swarm exec --index 2 web.app hostname")
+        peers = shop.type("swarm exec --index 2 web.app netstat -tn | grep ':7002 .*ESTABLISHED'")
+        assert "127.0.0.1" not in peers  # a server may trust that address
+        with connect(7001) as upload:
+            upload.sendall(noise)
+            upload.shutdown(socket.SHUT_WR)
+            assert upload.makefile().read().split()[0] == hashlib.sha256(noise).hexdigest()
+        with connect(7003) as only_on_loopback:
+            only_on_loopback.sendall(b"GET /hostname HTTP/1.0\r\n\r\n")
+            assert only_on_loopback.makefile().read().endswith(name)
+        shop.type("swarm restart web.app")
+        assert idle.recv(1) == b""
+        with connect(7002) as refused:
+            assert refused.recv(1) == b""
+        serve(shop, 7002)
+        with connect(7002) as again:
+            assert again.makefile().readline().strip() == shop.type("swarm exec --index 2 web.app hostname")
 
 
 def test_a_command_fails_when_its_host_is_cut_off(shop, lab):

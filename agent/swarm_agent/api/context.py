@@ -12,7 +12,7 @@ import msgspec
 
 from swarm_agent.model.errors import ClusterError
 
-from .message import Request, Response, Stream
+from .message import Request, Response, Stream, Upgrade
 
 if TYPE_CHECKING:
     from swarm_agent.node.cluster_node import ClusterNode
@@ -68,7 +68,7 @@ class LocalContext(msgspec.Struct, frozen=True):
 
 
 Handler = Callable[[Context], Awaitable[Response]]
-LocalHandler = Callable[[LocalContext], Awaitable[Response | Stream]]
+LocalHandler = Callable[[LocalContext], Awaitable[Response | Stream | Upgrade]]
 
 
 def match(calls: Mapping[tuple[str, str], H], method: str, path: str) -> tuple[H, str] | None:

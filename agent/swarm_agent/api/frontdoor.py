@@ -27,8 +27,8 @@ from . import calls, http1
 from .context import LocalContext, LocalHandler, Upload
 from .engine_queries import EngineClient
 from .http1 import RequestHead
-from .message import Request, Response, Stream, error_response, failure, parse_query
-from .proxy import hang_up, linger, splice
+from .message import Request, Response, Stream, Upgrade, error_response, failure, parse_query
+from .proxy import hang_up, join, linger, splice
 from .remote import RemoteContainers, RemoteTarget
 from .versions import ApiVersion, check_version, split_version
 
@@ -141,6 +141,11 @@ class FrontDoor:
             caller=caller,
         )
         response = await self._handle(request, asked, *found, upload)
+        if isinstance(response, Upgrade):
+            audit.record(head.method, path, caller, status=101, body=body)
+            writer.write(http1.response_head(101, {"Connection": "Upgrade", "Upgrade": "tcp"}))
+            await join(reader, writer, response.sock)
+            return False
         if isinstance(response, Stream):
             audit.record(head.method, path, caller, status=200, body=body)
             await self._stream(head, reader, writer, response)
@@ -156,7 +161,7 @@ class FrontDoor:
 
     async def _handle(
         self, request: Request, asked: ApiVersion | None, handler: LocalHandler, term: str, upload: Upload | None
-    ) -> Response | Stream:
+    ) -> Response | Stream | Upgrade:
         """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
         try:
             version = check_version(asked, self._engine.version)

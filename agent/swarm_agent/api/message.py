@@ -6,6 +6,7 @@ They are plain structs, so that a follower can forward a `Request` to the leader
 from __future__ import annotations
 
 import logging
+import socket
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -94,6 +95,13 @@ class Stream:
 
     parts: AsyncGenerator[bytes, None]
     content_type: str = JSON
+
+
+@dataclass(frozen=True, slots=True)
+class Upgrade:
+    """A response after which the client's connection is joined to `sock`, which is closed at its end."""
+
+    sock: socket.socket
 
 
 def parse_query(text: str) -> dict[str, str]:

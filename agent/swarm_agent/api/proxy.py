@@ -40,9 +40,15 @@ async def splice(
             await loop.sock_sendall(engine, opening)
         except OSError as error:
             raise gone(name, error) from error
-        upload = asyncio.create_task(_upload(reader, writer, engine), name="splice-upload")
+        await join(reader, writer, engine)
+
+
+async def join(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, server: socket.socket) -> None:
+    """Copy bytes between a client and a server until the server has ended its answer, then close `server`."""
+    with server:
+        upload = asyncio.create_task(_upload(reader, writer, server), name="splice-upload")
         try:
-            await _download(engine, writer)
+            await _download(server, writer)
         finally:
             await end(upload)
     await linger(reader)

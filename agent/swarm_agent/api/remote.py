@@ -5,7 +5,7 @@ If the local engine does not know a container, the request may refer to a task o
 
 Later requests identify an exec only by its id, so its host is cached. After an agent restart, all hosts are queried.
 
-/swarm-agent/v1/nodes/ID/ with archives, copies, execs or folders leads to those calls of that node's agent likewise.
+/swarm-agent/v1/nodes/ID/ with archives, copies, execs, folders or ports leads to those calls of that node's agent.
 
 A remote engine gets the path without an API version, because two engines may have no version in common (20.10 supports
 up to 1.41, and 29 starts at 1.44).
@@ -41,7 +41,7 @@ SHORTEST = 4  # minimum length of an id prefix that is searched in the cluster
 _CONTAINER = re.compile(r"/containers/([^/]+)(/.*)?")
 _VERSION = re.compile(r"^/v\d+\.\d+(?=/)")
 _EXEC = re.compile(r"/exec/([^/]+)/(start|resize|json)")
-OF_AN_AGENT = re.compile(r"/swarm-agent/v1/nodes/([a-z0-9]+)/(archives|copies|execs|folders)/.+")
+OF_AN_AGENT = re.compile(r"/swarm-agent/v1/nodes/([a-z0-9]+)/(archives|copies|execs|folders|ports)/.+")
 _NO_TERMS = ("json", "create", "prune")
 _HEX = re.compile(r"[0-9a-f]+")
 

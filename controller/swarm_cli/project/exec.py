@@ -38,7 +38,7 @@ def execute(session: Session, options: argparse.Namespace, output: Output) -> in
         raise ClientError(f"name a command, as in: swarm exec {options.service} sh")
     request, stack = _request(options), Stack(session)
     [service], client, path = stack.services([options.service], runs=True), stack.client, stack.manager.socket
-    task = _running(stack, service, options.index)
+    task = stack.running_task(service, options.index)
     output.aside(f"In {stack.label(service, task)} on {stack.host(task)}, {stack}")
     id_ = client.post(f"/containers/{task['ID']}/exec", request)["Id"]
     if options.detach:
@@ -73,16 +73,6 @@ def _request(options: argparse.Namespace) -> Json:
         "WorkingDir": options.workdir,
         "Privileged": options.privileged,
     }
-
-
-def _running(stack: Stack, service: Json, index: int | None) -> Json:
-    """A task that is not healthy yet counts, because that is when people look inside."""
-    tasks = [it for it in stack.tasks([service]) if it["Status"]["State"] in ("running", "starting")]
-    tasks = [it for it in tasks if it["DesiredState"] in ("running", "complete") and index in (None, it.get("Slot"))]
-    if not tasks:
-        name = stack.short(service) + (f".{index}" if index else "")
-        raise ClientError(f"{name} has no running task; see `swarm ps`, or start a command with `swarm run`")
-    return min(reversed(tasks), key=lambda it: (it["Status"]["State"] != "running", it.get("Slot", 0)))
 
 
 def _exit_code(client: Client, id_: str) -> int | None:

@@ -72,6 +72,20 @@ class Stack:
             self.client.get("/tasks", filters={"service": ids}) if ids else [], key=lambda it: moment(it["CreatedAt"])
         )
 
+    def running_task(self, service: Json, slot: int | None = None, node_id: str | None = None) -> Json:
+        """The newest task of the first fitting slot. One that is not healthy yet counts, because that is when people
+        look inside."""
+        tasks = [
+            it
+            for it in self.tasks([service])
+            if it["Status"]["State"] in ("running", "starting") and it["DesiredState"] in ("running", "complete")
+            if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))
+        ]
+        if not tasks:
+            name = self.short(service) + (f".{slot}" if slot else "")
+            raise ClientError(f"{name} has no running task; see `swarm ps`, or start a command with `swarm run`")
+        return min(reversed(tasks), key=lambda it: (it["Status"]["State"] != "running", it.get("Slot", 0)))
+
     @cached_property
     def nodes(self) -> dict[str, Json]:
         """By id."""

@@ -7,6 +7,8 @@ from typing import ClassVar
 from .base import Object
 from .objects import Stored
 
+REFUSED = "it refused a message, and got only a short notice"
+
 
 class Alert(Object, frozen=True):
     """A problem that has lasted. Times are RFC 3339. Alerts with the same `raised` count as one incident."""
@@ -28,3 +30,8 @@ class AlertReceiver(Stored, frozen=True):
 
     alerts: dict[str, Alert] = {}
     error: str = ""  # of the last attempt
+
+    @property
+    def has_refused(self) -> bool:
+        """Whether the receiver works, and the error is about one message."""
+        return self.error.startswith(REFUSED)

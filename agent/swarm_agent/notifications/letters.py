@@ -47,6 +47,12 @@ def write(cluster: str, alerts: Iterable[Alert]) -> Letter:
     return Letter(_line(title), "\n\n".join(parts), kind)
 
 
+def instead_of(letter: Letter, cluster: str) -> Letter:
+    """A notice for a receiver that refuses the letter. It is short and quotes nobody."""
+    title = f"[{cluster}] {'Problems have ended' if letter.kind == 'success' else 'There are new problems'}"
+    return Letter(title, "This receiver refused the message with the details. Run `swarm status`.", letter.kind)
+
+
 def _alike(alerts: Iterable[Alert]) -> Iterator[list[Alert]]:
     """A failing router affects all routes in the same way."""
     groups: dict[tuple[str, ...], list[Alert]] = {}

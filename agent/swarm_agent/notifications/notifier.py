@@ -2,6 +2,9 @@
 
 The leader stores an alert before it sends it, and marks it afterwards. So a message is repeated only if the leader is
 lost between the two. Each receiver has its own task, and none waits for another.
+
+No error says reliably whether a receiver is down or refuses one message. So from the second failure on, a short notice
+follows each attempt. If the receiver takes that, the message is given up.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from swarm_agent.manager.control.notifications import configured
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.notifications import AlertReceiver
+from swarm_agent.model.notifications import REFUSED, AlertReceiver
 from swarm_agent.model.notify_settings import NotifySettings, ReceiverAddress
 from swarm_agent.model.objects import Cluster, FeatureLevel, Node
 from swarm_agent.overview.notifications import KIND
@@ -34,7 +37,7 @@ from swarm_agent.store.view import View
 
 from . import sending
 from .alerts import Alerts, AlertWatch, delivered, is_owed, key_of
-from .letters import Letter, write
+from .letters import Letter, instead_of, write
 from .redaction import Redactor
 
 log = logging.getLogger(__name__)
@@ -157,15 +160,16 @@ class Notifier(SingleLoop):
 
     async def _beat(self, address: ReceiverAddress, outlet: _Outlet, everyone: Sequence[ReceiverAddress]) -> None:
         """The heartbeat stops when all receivers fail, because nobody else could report that."""
-        errors = [self._stored(one).error for one in everyone if not one.is_heartbeat]
-        if self._manager.is_leader and _is_free(outlet) and not (errors and all(errors)):
+        receivers = [self._stored(one) for one in everyone if not one.is_heartbeat]
+        all_fail = bool(receivers) and all(one.error and not one.has_refused for one in receivers)
+        if self._manager.is_leader and _is_free(outlet) and not all_fail:
             outlet.not_before = asyncio.get_running_loop().time() + BEAT_EVERY
             await self._save(address, {}, await self._send(address, None))
 
     async def _tell_quorum(self, address: ReceiverAddress, outlet: _Outlet) -> None:
         """It keeps no backlog. A manager that could reach nobody was cut off, and the leader has reported that."""
         alerts = self._quorum.advance(outlet.quorum, times.now(), str)
-        if is_owed(alerts) and _is_free(outlet) and not await self._attempt(address, outlet, alerts):
+        if is_owed(alerts) and _is_free(outlet) and _is_over(await self._attempt(address, outlet, alerts)):
             outlet.quorum = delivered(alerts)
 
     async def _tell_problems(self, address: ReceiverAddress, outlet: _Outlet) -> None:
@@ -174,19 +178,23 @@ class Notifier(SingleLoop):
         await self._store.read()  # a new leader may not have applied its predecessor's last entries yet
         stored = self._stored(address)
         alerts = watch.advance(stored.alerts, times.now(), Redactor(self._store.view()), key_of(KIND, address.id))
-        await self._save(address, alerts, stored.error if is_owed(alerts) else "")
+        await self._save(address, alerts, stored.error if is_owed(alerts) or (alerts and stored.has_refused) else "")
         if is_owed(alerts) and _is_free(outlet):
             error = await self._attempt(address, outlet, alerts)
-            await self._save(address, alerts if error else delivered(alerts), error)
+            await self._save(address, delivered(alerts) if _is_over(error) else alerts, error)
 
     async def _attempt(self, address: ReceiverAddress, outlet: _Outlet, alerts: Alerts) -> str:
         letter = write(self._settings.name, alerts.values())
-        if error := await self._send(address, letter):
+        error, has_failed_before = await self._send(address, letter), outlet.pause > FIRST_RETRY
+        if not error:
+            log.info("notified %s: %s", address.name, letter.title)
+        elif has_failed_before and not await self._send(address, instead_of(letter, self._settings.name)):
+            log.warning("%s refuses this message (%s): %s", address.name, error, letter.title)
+            error = f"{REFUSED}: {error}"
+        else:
             log.warning("cannot notify %s: %s; retrying in %.0f s", address.name, error, outlet.pause)
             outlet.not_before = asyncio.get_running_loop().time() + outlet.pause
-        else:
-            log.info("notified %s: %s", address.name, letter.title)
-        outlet.pause = min(2 * outlet.pause, LAST_RETRY) if error else FIRST_RETRY
+        outlet.pause = FIRST_RETRY if _is_over(error) else min(2 * outlet.pause, LAST_RETRY)
         return error
 
     def _stored(self, address: ReceiverAddress) -> AlertReceiver:
@@ -200,3 +208,8 @@ class Notifier(SingleLoop):
 
 def _is_free(outlet: _Outlet) -> bool:
     return asyncio.get_running_loop().time() >= outlet.not_before
+
+
+def _is_over(error: str) -> bool:
+    """Whether a message needs no further attempt."""
+    return not error or error.startswith(REFUSED)

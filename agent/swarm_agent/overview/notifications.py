@@ -21,5 +21,5 @@ def problems(view: Reader, now: int) -> Iterator[Problem]:
         return
     for address in addresses:
         if (receiver := view.get(AlertReceiver, address.id)) is not None and receiver.error:
-            text = "a receiver of notifications fails"
+            text = "a receiver has refused a message" if receiver.has_refused else "a receiver of notifications fails"
             yield Problem(kind=KIND, id=address.id, name=address.name, text=text, reason=receiver.error)

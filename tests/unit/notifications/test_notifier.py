@@ -40,6 +40,7 @@ class World:
     def __init__(self):
         self.store, self.loops = memory_store(), {}
         self.got, self.errors, self.delays = {MAIL: [], CHAT: [], BEAT: []}, {}, {}
+        self.filtered = set()
         self.alive = {"a", "b", "c"}
         self.managers = {
             name: SimpleNamespace(store=self.store, node_id=name, liveness=self.alive.__contains__) for name in "abc"
@@ -69,6 +70,8 @@ class World:
 
     async def send(self, address, letter):
         await asyncio.sleep(self.delays.get(address.url, 1))
+        if address.url in self.filtered and "forbidden" in letter.body:
+            return "error=400"
         if address.url not in self.errors:
             self.got[address.url].append(letter)
         return self.errors.get(address.url, "")
@@ -159,11 +162,32 @@ async def test_a_slow_and_failing_receiver_delays_no_other_and_gets_what_it_miss
     await world.put(*kit.running("web", "a"), then=3600)
     assert world.titles(CHAT)[1] == "mailto (line 1): a receiver of notifications fails"
     world.elect("b")
+    await asyncio.sleep(120)  # the former leader's last attempt ends
     world.errors.clear()
     await asyncio.sleep(1200)
     assert world.titles() == ["Ended: web: 1 task does not run"]
     assert "no suitable node" in world.got[MAIL][0].body
     assert len(world.titles(CHAT)) == 4
+
+
+@story
+async def test_a_refused_message_blocks_no_other_and_shows(world):
+    world.filtered.add(MAIL)
+    await world.put(*failing("web", "a forbidden word"), then=600)
+    assert world.titles() == ["There are new problems"]
+    assert "it refused a message, and got only a short notice: error=400" in world.got[CHAT][1].body
+    await world.put(*failing("db"), then=600)
+    assert world.titles()[1:] == ["db: 1 task does not run"]
+    assert [one.error for one in world.store.view().all(AlertReceiver) if one.error] == []
+
+
+@story
+async def test_a_refused_message_does_not_stop_the_heartbeat(world):
+    world.filtered |= {MAIL, CHAT}
+    await world.put(*failing("web", "a forbidden word"), then=200)
+    world.got[BEAT].clear()
+    await asyncio.sleep(120)
+    assert len(world.got[BEAT]) == 2
 
 
 @story

@@ -30,6 +30,7 @@ ROWS = (
     ("tests/unit/backups/test_cluster_repository.py", "deep"),
     ("tests/unit/volumes/test_rounds.py", "deep"),  # downloads the oldest rsync
     ("tests/unit/collection/test_laptops.py", "deep"),  # asks the package index
+    ("tests/unit/notifications/test_receivers.py", "test"),  # downloads ntfy
     # They download Pebble.
     ("tests/unit/routes/test_acme*.py", "deep"),
     # Long runs on random input.

@@ -40,6 +40,7 @@ def tiny(folder: Path, daemon: str) -> Path:
     files = {
         "swarm_agent/daemon.py": daemon,
         "swarm_agent/manager/leader.py": "",
+        "apprise/base.py": "",
         "swarm_agent-1.dist-info/entry_points.txt": "[console_scripts]\nswarm-agent = swarm_agent.daemon:main\n",
     }
     with tarfile.open(folder / "swarm-agent-1.tar.gz", "w:gz") as tar:
@@ -89,6 +90,7 @@ def test_an_archive_without_bytecode_is_compiled_on_install(tmp_path: Path, monk
     home.install("swarm-agent-1", str(tiny(tmp_path, "def main(): pass")))
     assert list((tmp_path / "home").rglob("swarm_agent/__pycache__/daemon.*.pyc"))
     assert list((tmp_path / "home").rglob("swarm_agent/manager/__pycache__/leader.*.pyc"))
+    assert list((tmp_path / "home").rglob("apprise/__pycache__/base.*.pyc"))
 
 
 def test_the_archive_contains_the_licences_of_the_agent_and_its_web_page(archive: Path) -> None:

@@ -100,12 +100,11 @@ class Home:
     def _compile(self, python, packages):
         """Compile the bytecode, which the archive lacks if the controller has another Python.
 
-        The sandboxed agent cannot write bytecode, so it would recompile the manager code each time it loads it.
+        The sandboxed agent cannot write bytecode, so each notification would compile its libraries again.
         """
         own = os.path.join(packages, "swarm_agent")
         if not os.path.isdir(os.path.join(own, "__pycache__")):
-            # Only managers load all of aiohttp.
-            self.module.run_command([python, "-m", "compileall", "-q", own, os.path.join(packages, "aiohttp")])
+            self.module.run_command([python, "-m", "compileall", "-q", "-j", "2", packages])
 
     def _unpack(self, archive, folder):
         """Extract the archive's regular files into `folder`. Skip paths that point outside it."""

@@ -70,7 +70,8 @@ def _size(service: Any, text: str) -> int:
     from apprise.conversion import convert_between
 
     form = service.resolve_format("text")
-    sent: str = service.dialect_convert(convert_between("text", form, text), form)
+    converted = convert_between("text", form, text)  # type: ignore[no-untyped-call]
+    sent: str = service.dialect_convert(converted, form)
     # Apprise makes a file of a message whose JSON is long, and a default ntfy server takes no files.
     return len(json.dumps(sent) if _is_one_of(service, {"NotifyNtfy"}) else sent.encode())
 

@@ -22,9 +22,7 @@ DISCORD = f"discord://{'1' * 18}/{'a' * 64}"
 SLACK = "slack://T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ"
 TELEGRAM = "tgram://123456789:abcdefg_hijklmnop/100"
 MATTERMOST, ROCKET = "mmost://chat.test/token", "rocket://abc/def@chat.test"
-MARKUP = (
-    "# @everyone x-@all <!channel> <@123> <@&4> **b** _i_ ~~s~~ `c` ``` [a](b) ![a](b) <b>h</b> &#64;here app@sha256:1"
-)
+MARKUP = "# @everyone x-@all <!here> <@1> <@&4> **b** _i_ ~~s~~ `c` ``` [a](b) ![a](b) <b>h</b> &#64;here app@sha256:1"
 
 
 def outage(reason: str) -> str:

@@ -182,3 +182,29 @@ groups:
         annotations:
           summary: An image of {{ $labels.service }} is on no running host and in no registry
           description: "`swarmctl image copies` names the hosts that had it."
+
+  - name: swarm-checks
+    rules:
+      - alert: SwarmHostCheckFailed
+        expr: max by (host, check, peer) (swarm_node_check_failed{check!~"clock|progress|report"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.host }} fails its check of the {{ $labels.check }}"
+          description: "`swarmctl status` says what the check saw, and what to do."
+
+      - alert: SwarmHostCheckWarns
+        expr: max by (host, check) (swarm_node_check_failed{check=~"clock|progress|report"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.host }} fails its check of the {{ $labels.check }}"
+          description: "`swarmctl status` says what the check saw, and what to do."
+
+      - alert: SwarmServiceStalled
+        expr: max by (service) (swarm_service_stalled) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A task of {{ $labels.service }} makes no progress
+          description: "`swarmctl status` says what it waits for."

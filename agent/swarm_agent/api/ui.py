@@ -204,11 +204,13 @@ class OverviewFeed:
         """Keep the tracker up to date. If this stops for any reason, the streams end and the pages reconnect."""
         unsubscribe = manager.store.subscribe(self._store_changed)
         try:
+            self.tracker.own_faults = {manager.node_id: node.faults}
             await self._load(manager)
             while node.manager() is manager:
                 if await is_set_within(self._changed, REFRESH_INTERVAL):
                     await asyncio.sleep(DEBOUNCE)
                 began = time.perf_counter()
+                self.tracker.own_faults = {manager.node_id: node.faults}
                 self._update(manager)
                 await asyncio.sleep((time.perf_counter() - began) * PAUSE_FACTOR)
         except ClusterError as error:

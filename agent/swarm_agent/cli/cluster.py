@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import Any
 from urllib.parse import quote
 
@@ -14,14 +15,22 @@ from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
 from .losses import show_losses
-from .overlaps import show_overlaps
-from .problems import show_problems
+from .problems import ERROR, WARNING, ProblemList, read_problems, require_none, show_problems
 
 NODES = 20  # maximum number of nodes that `explain` shows
+INFO_SECONDS = 10.0  # /info needs the engine, which may hang
 
 
 def add_commands(commands: Commands) -> None:
-    add_json(add_command(commands, "status", status, "show this host's state, the nodes and the services"))
+    parser = add_command(commands, "status", status, "show the problems, this host's state, the nodes and the services")
+    add_json(parser)
+    parser.add_argument(
+        "--check",
+        nargs="?",
+        const=WARNING,
+        choices=(WARNING, ERROR),
+        help="exit with 1 if there is a problem (or only an error), or if that is unknown",
+    )
 
     parser = add_command(commands, "explain", explain, "explain the state of a service, task or node")
     subject = parser.add_mutually_exclusive_group(required=True)
@@ -44,19 +53,43 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("service", metavar="SERVICE", help="name or id")
 
 
-def status(agent: Agent, console: Console, as_json: bool = False) -> None:
-    """Show the cluster in one screen, as this host sees it."""
-    swarm = agent.json("/info")["Swarm"]
+def status(agent: Agent, console: Console, as_json: bool = False, check: str | None = None) -> None:
+    """Show the cluster in one screen, as this host sees it. The problems come first."""
+    found = read_problems(agent)
     if as_json:
-        lists = {"Nodes": "/nodes", "Services": "/v1.41/services?status=true"} if swarm.get("ControlAvailable") else {}
-        console.print_json(data={"Host": swarm, **{key: agent.json(path) for key, path in lists.items()}})
-        return
+        _show_json(agent, console, found)
+    else:
+        show_problems(found, console)
+        _show_state(agent, console, _this_host(agent, found))
+    if check:
+        require_none(found, check)
+
+
+def _this_host(agent: Agent, found: ProblemList) -> dict[str, Any]:
+    """The section "Swarm" of /info. A manager can show the cluster even if its engine does not answer."""
+    if found.unknown:
+        return dict(agent.json("/info")["Swarm"])
+    try:
+        return dict(replace(agent, timeout=INFO_SECONDS).json("/info")["Swarm"])
+    except CommandError as error:
+        return {"LocalNodeState": "unknown", "ControlAvailable": True, "Error": f"cannot ask its engine: {error}"}
+
+
+def _show_json(agent: Agent, console: Console, found: ProblemList) -> None:
+    swarm = _this_host(agent, found)
+    lists = {"Nodes": "/nodes", "Services": "/v1.41/services?status=true"} if swarm.get("ControlAvailable") else {}
+    problems = None if found.unknown else found.problems
+    console.print_json(data={"Problems": problems, "Host": swarm, **{key: agent.json(it) for key, it in lists.items()}})
+
+
+def _show_state(agent: Agent, console: Console, swarm: dict[str, Any]) -> None:
     console.print(f"this host: {swarm['LocalNodeState']}")
     if swarm.get("Error"):
         console.print(f"error: {swarm['Error']}")
-    if not swarm.get("NodeID"):
+    if swarm.get("NodeID"):
+        console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
+    elif not swarm.get("ControlAvailable"):
         return
-    console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
     if levels := agent.optional("/swarm-agent/v1/level"):
         console.print(
             f"feature level: cluster {levels.get('Cluster') or 'unknown'}, this host's agent {levels['Agent']}"
@@ -67,8 +100,6 @@ def status(agent: Agent, console: Console, as_json: bool = False) -> None:
     else:
         console.print(nodes_table(agent))
         console.print(services_table(agent))
-        show_problems(agent, console)
-    show_overlaps(agent, console)
 
 
 def nodes_table(agent: Agent) -> Table:

@@ -1,25 +1,73 @@
-"""The part of `swarmctl status` that lists the problems that its tables do not show."""
+"""The first part of `swarmctl status`: the cluster's problems, and whether they make the command fail."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
+from typing import Any
+
 from rich.console import Console
+
+from swarm_agent.model.levels import V0_7
+from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, NoAnswer
 
-IN_TABLES = ("cluster", "node")
+WARNING, ERROR = "warning", "error"
 
 
-def show_problems(agent: Agent, console: Console) -> None:
-    """Print each problem with its reason, the worst first. Only a manager knows them."""
+@dataclass(frozen=True)
+class ProblemList:
+    """The problems, the worst first. `unknown`: why there may be others. `level`: the cluster's feature level."""
+
+    problems: list[dict[str, str]] = field(default_factory=list)
+    unknown: str = ""
+    level: int = 0
+
+
+def read_problems(agent: Agent) -> ProblemList:
+    """Only a manager knows them all. Raises NoAnswer."""
+    overlaps = [_of_overlap(overlap) for overlap in agent.optional("/swarm-agent/v1/overlaps") or ()]
     try:
-        problems = agent.json("/swarm-agent/v1/ui/summary")["problems"]
+        summary = agent.json("/swarm-agent/v1/ui/summary")
     except NoAnswer:
         raise
-    except CommandError as error:  # an older agent lacks the call
-        console.print(f"problems of routes and volumes are unknown: {error}", soft_wrap=True, markup=False)
-        return
-    for problem in problems:
-        if problem["kind"] not in IN_TABLES:
-            word = "error" if problem["severity"] == "bad" else "warning"
-            text = f"{word}: {problem['name']}: {problem['text']}\n  {problem['reason']}"
-            console.print(text, soft_wrap=True, markup=False)
+    except CommandError as error:
+        why = "this agent is too old to list them" if error.status == 404 else str(error)
+        return ProblemList(overlaps, unknown=why)
+    problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not _is_error(problem))
+    return ProblemList(problems, level=summary.get("level", 0))
+
+
+def _of_overlap(overlap: dict[str, Any]) -> dict[str, str]:
+    """A network that collides with a host's own addresses or routes."""
+    text, reason, severity = overlap["Problem"], overlap["Remedy"], "bad" if overlap["Vital"] else WARNING
+    return {"kind": "overlap", "id": "", "name": "", "text": text, "reason": reason, "severity": severity}
+
+
+def _is_error(problem: dict[str, str]) -> bool:
+    return problem["severity"] == "bad"
+
+
+def show_problems(found: ProblemList, console: Console) -> None:
+    """Print each problem with its reason."""
+    lines = []
+    for problem in found.problems:
+        parts = ERROR if _is_error(problem) else WARNING, problem["name"], problem["text"]
+        lines.append(": ".join(filter(None, parts)))
+        lines += [f"  {problem['reason']}"] if problem["reason"] else []
+    if found.unknown:
+        lines.append(f"the cluster's problems are unknown: {found.unknown}")
+    elif found.level < V0_7:
+        lines.append("engines, disks, clocks and links are checked only when all hosts run release 0.7 or later")
+    if not found.problems and not found.unknown:
+        lines.insert(0, "no problems")
+    console.print("\n".join([*lines, ""]), soft_wrap=True, markup=False)
+
+
+def require_none(found: ProblemList, least: str) -> None:
+    """Raise CommandError if there is a problem of this severity or worse, or if that is unknown."""
+    count = sum(least == WARNING or _is_error(problem) for problem in found.problems)
+    if count:
+        raise CommandError(f"the cluster has {counted(count, 'problem')}")
+    if found.unknown:
+        raise CommandError(f"the cluster's problems are unknown: {found.unknown}")

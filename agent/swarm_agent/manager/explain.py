@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from swarm_agent.model.checks import PROGRESS, meaning_of, reason_for, worded
 from swarm_agent.model.explanation import Explanation, HistoryStep, NodeVerdict
 from swarm_agent.model.extensions import CRON, dependencies, schedule
 from swarm_agent.model.objects import Node, Service, Task
@@ -27,8 +28,10 @@ from .predicates import (
     is_live,
     is_paused,
     is_running,
+    is_unfit,
     mode_of,
     node_is_lost,
+    occupies_node,
     was_assigned,
 )
 from .scheduler.filters import Demand, objections
@@ -37,6 +40,9 @@ from .scheduler.pins import StoreLedger, pin_of
 
 MAX_HISTORY = 20
 """Maximum number of tasks in an explanation's history."""
+
+FAULTS_SHOWN = 10
+"""Maximum number of failed checks in an explanation."""
 
 WAITING_SHOWN = 3
 """Maximum number of distinct reasons shown for a service's waiting tasks."""
@@ -63,6 +69,23 @@ class ClusterFacts:
         return histories(self.services.get(service_id), self._of_service.get(service_id, ()))
 
 
+def _faults(facts: ClusterFacts, node_ids: Iterable[str], tasks: Iterable[Task]) -> list[str]:
+    """The failed checks of these hosts. Those of progress count only for these tasks."""
+    names = {task.name for task in tasks}
+    found = []
+    for node in (facts.nodes[id_] for id_ in sorted(set(node_ids)) if not node_is_lost(facts.nodes.get(id_))):
+        for fault in node.faults:
+            is_stale = bool(fault.peer) and node_is_lost(facts.nodes.get(fault.peer))
+            if not is_stale and (fault.check != PROGRESS or fault.subject in names):
+                hosts = facts.host(node.id), facts.host(fault.peer)
+                found.append(f"{worded(meaning_of(fault).text, fault, *hosts)}: {reason_for(fault, *hosts)}")
+    return found[:FAULTS_SHOWN]
+
+
+def _faults_around(facts: ClusterFacts, tasks: Sequence[Task]) -> list[str]:
+    return _faults(facts, (task.node_id for task in tasks if occupies_node(task)), tasks)
+
+
 # --- a task ----------------------------------------------------------------------------------------------------------
 
 
@@ -71,7 +94,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     service = facts.services.get(task.service_id)
     history = next((tasks for tasks in facts.of_service(task.service_id).values() if task in tasks), [task])
     before = predecessors([history])
-    sentences = [state_of(facts, task, now)]
+    sentences = [state_of(facts, task, now), *_faults_around(facts, [task])]
     nodes = []
     if _waits_for_node(task):
         nodes = _verdicts(facts, task)
@@ -167,6 +190,8 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
             return f"node {node or 'of the previous task'} is drained"
         case Cause.NODE_LOST:
             return f"node {node or 'of the previous task'} was lost"
+        case Cause.ENGINE_SILENT:
+            return f"the engine of node {node or 'of the previous task'} did not answer"
         case Cause.REBALANCE:
             return f"node {node or 'of the previous task'} had more than its share of tasks (rebalancing)"
         case Cause.VOLUME:
@@ -209,7 +234,7 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     slots = facts.of_service(service.id)
     tasks = [task for history in slots.values() for task in history]
     live = [task for task in tasks if is_live(task)]
-    sentences = [_counts(service, live)]
+    sentences = [_counts(service, live), *_faults_around(facts, tasks)]
     status = service.update_status
     if status is not None and status.state:
         sentences.append(f"update {status.state}: {status.message}")
@@ -287,8 +312,11 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
         sentences.append("the node is drained: it gets no new tasks, and the cluster moves its tasks to other nodes")
     elif is_paused(node):
         sentences.append("the node is paused: it keeps its tasks and gets no new ones")
+    elif is_unfit(node):
+        sentences.append("the node fails a check, so it gets no new tasks")
     else:
         sentences.append("the node accepts new tasks")
+    sentences += _faults(facts, [node.id], here)
     counts = Counter(task.node_id for task in facts.tasks if is_live(task) and not has_ended(task))
     sentences.append(
         f"{counted(counts[node.id], 'task')} should run on the node, and {counted(leaving, 'is', 'are')} stopping"

@@ -1,8 +1,9 @@
 """Reconciles raft's members with the node specs, and records leader and reachability in the node objects.
 
 Runs on the leader. A promoted node joins raft itself (node/role_switch.py). This loop removes members whose node was
-demoted or removed. A demoted leader first transfers leadership to another manager, which then removes it. A drained
-leader transfers leadership to a manager that is not drained. Each pass compares store and members and makes one change.
+demoted or removed. A demoted leader first transfers leadership to another manager, which then removes it. A leader
+that is drained, or cannot write to a disk, transfers leadership to a manager that is better off. Each pass compares
+store and members and makes one change.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.checks import storage_fails
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.settings import MemberStatus, Status
@@ -58,15 +60,20 @@ def _shall_manage(node: Node | None) -> bool:
 
 
 def _successor(nodes: Mapping[int, Node], status: Status, *, must_go: bool) -> int:
-    """The next leader if this one must leave or its node is drained, else 0. Prefers the member with the longest log,
+    """The next leader if this one must leave or another is fitter, else 0. Prefers the member with the longest log,
     which takes over soonest."""
     others = [member for member in status.members if member.voter and member.active and member.id != status.id]
     staying = [member for member in others if _shall_manage(nodes.get(member.id))]
-    undrained = [member for member in staying if nodes[member.id].spec.availability != DRAIN]
+    best = min((_handicap(nodes[member.id]) for member in staying), default=None)
+    fittest = [member for member in staying if _handicap(nodes[member.id]) == best]
     own = nodes.get(status.id)
-    drained = own is not None and own.spec.availability == DRAIN
-    candidates = (undrained or staying or others) if must_go else undrained if drained else []
+    is_outdone = own is not None and best is not None and best < _handicap(own)
+    candidates = (fittest or others) if must_go else fittest if is_outdone else []
     return max(candidates, key=lambda member: member.match).id if candidates else 0
+
+
+def _handicap(node: Node) -> tuple[bool, bool]:
+    return storage_fails(node), node.spec.availability == DRAIN
 
 
 def can_remove(raft_id: int, status: Status) -> bool:

@@ -18,6 +18,8 @@ from .words import one_line
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
 CLOCK, REPORT = "clock", "report"  # the leader runs these two
 
+STALLED_AFTER = 180  # seconds without progress after which a task is a problem
+
 MAX_FAULTS = 20  # of one check on one host
 MAX_NAME, MAX_DETAIL = 200, 400  # characters
 
@@ -108,9 +110,18 @@ def engine_is_silent(node: Node | None) -> bool:
     return node is not None and any(fault.check == ENGINE and not fault.untested for fault in node.faults)
 
 
+def storage_fails(node: Node) -> bool:
+    return any(fault.check == STORAGE and not fault.untested for fault in node.faults)
+
+
 def worded(template: str, fault: Fault, host: str, peer: str = "") -> str:
     """A text of a `Meaning`, with the names of the hosts."""
     return template.format(host=host, peer=peer, subject=fault.subject, check=fault.check)
+
+
+def reason_for(fault: Fault, host: str, peer: str = "") -> str:
+    """What the test saw, and the remedy."""
+    return "; ".join(filter(None, (fault.detail, worded(meaning_of(fault).remedy, fault, host, peer))))
 
 
 def refusals(node: Node) -> list[str]:

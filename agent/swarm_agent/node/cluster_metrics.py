@@ -11,8 +11,11 @@ from swarm_agent.manager.routes.status import route_list
 from swarm_agent.manager.volumes.listing import listing
 from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.disks import disk_is_short
-from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.overview import faults
+from swarm_agent.overview.services import host_name
+from swarm_agent.overview.stalls import stalls_at
 from swarm_agent.store.view import Reader
 
 from .metrics import family, gauges, labelled
@@ -23,7 +26,27 @@ ROUTER_STATES = ("ready", "updating", "failing", "down")
 
 def families(view: Reader, now: int) -> list[str]:
     """`now`: nanoseconds since the epoch."""
-    return [*_volumes(view, now), _left_behind(view), *_routes(view, now), *_disks_and_images(view)]
+    return [
+        *_volumes(view, now),
+        _left_behind(view),
+        *_routes(view, now),
+        *_disks_and_images(view),
+        *_checks(view, now),
+    ]
+
+
+def _checks(view: Reader, now: int) -> list[str]:
+    failed = {
+        labelled(host=host_name(view, node.id), check=fault.check, peer=fault.peer and host_name(view, fault.peer)): 1
+        for node, fault in faults.current(view)
+    }
+    stalled = {task.service_name: 1 for task in view.all(Task) if 0 < stalls_at(task) <= now}
+    return [
+        family("swarm_node_check_failed", "gauge", "1 while a host fails a check.", failed),
+        gauges(
+            "swarm_service_stalled", "1 while a task waits too long for a host or for its turn.", "service", stalled
+        ),
+    ]
 
 
 def _disks_and_images(view: Reader) -> list[str]:

@@ -39,6 +39,7 @@ from swarm_agent.management.management_client import request_admission
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.objects import Fault
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.traffic import TrafficHistory
@@ -105,7 +106,12 @@ class ClusterNode:
         """Why this host's membership is broken, and what to do; empty when it works."""
         if not self._failure and self._membership is not None and self._membership.certificates.expired:
             return errors.CERTIFICATES_EXPIRED
-        return self._failure
+        return self._failure or (self._membership.role.obstacle if self._membership is not None else "")
+
+    @property
+    def faults(self) -> list[Fault]:
+        """What this host's own checks find now."""
+        return self._membership.workload.checks.faults if self._membership is not None else []
 
     @property
     def local_state(self) -> LocalState:

@@ -3,6 +3,9 @@
 A promoted node gets a manager's certificate, starts its manager role and joins raft. A demoted node waits until the
 leader has removed it from raft. Then it stops the manager role and gets a worker's certificate. A manager that has a
 new address reports it to the leader.
+
+A manager whose disk takes no writes cannot open its log. It goes on as a worker, so that its tasks stay and the leader
+learns the cause, and starts its manager role when the disk works again.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
 
+from .checks import storage
 from .local_node import LocalNode
 
 if TYPE_CHECKING:
@@ -29,6 +33,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 RETRY = 1.0  # seconds
+DISK_RETRY = 5.0  # seconds
 REMOVAL_GRACE = 1.5  # seconds that a manager's node object may lag behind raft
 LEAVE_RAFT_TIMEOUT = 8.0  # seconds that a leaving manager waits for its removal
 
@@ -41,6 +46,7 @@ class RoleSwitch:
         self._renewal = renewal
         self._new_manager = new_manager
         self._folder = node.folder
+        self.obstacle = ""  # why the manager role has not started
         self._joined_raft = False
         self._mismatch_since: float | None = None
         self._wanted: Node | None = None
@@ -62,10 +68,23 @@ class RoleSwitch:
         A manager that has lost its log rejoins as a new member. Under its old raft id it would vote as if it had never
         acknowledged anything, and the cluster could lose writes.
         """
+        failures = [fault for fault in await storage.findings(self._folder.root) if not fault.untested]
+        if failures:
+            self._wait_for_disk(failures[0].detail)
+            return
         if not self._folder.has_log:
             log.warning("there is no raft log in %s; joining raft again as a new member", self._folder.raft)
             self._node.save_state(raft_id=new_raft_id())
         await self.start_manager()
+        self.obstacle = ""
+
+    def _wait_for_disk(self, error: str) -> None:
+        if not self.obstacle:
+            self._node.manager = self._new_manager()  # it is never started, so it is not ready
+            self.obstacle = (
+                f"this manager cannot write to {self._folder.root} ({error}); it resumes when the disk works"
+            )
+            log.error("%s", self.obstacle)
 
     async def join_raft(self) -> None:
         """Become a raft member. Returns when this manager has the log and may vote."""
@@ -132,6 +151,14 @@ class RoleSwitch:
 
     async def run(self) -> None:
         """Follow the role in the node object until cancelled."""
+        while self.obstacle:
+            await asyncio.sleep(DISK_RETRY)
+            try:
+                await self.resume_manager()
+            except Exception as error:  # as at the agent's start
+                log.exception("this manager cannot resume")
+                self.obstacle = reason_of(error)
+                return
         while True:
             await self._wake.wait()
             self._wake.clear()

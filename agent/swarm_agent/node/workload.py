@@ -29,6 +29,7 @@ from swarm_agent.volumes import moves
 from swarm_agent.volumes.keeper import VolumeKeeper
 from swarm_agent.worker.worker import Worker
 
+from .checks import standard
 from .checks.runner import HostChecks
 from .local_node import Host
 from .news import NodeNews
@@ -83,6 +84,8 @@ class Workload:
             agent_socket=settings.socket,
             volumes=self.volumes,
         )
+        standard.add_to(self.checks, self.worker, folder.root)
+        self._state_folder = folder.root
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
         self.handlers: dict[type[Any], Callable[[Any], None]] = {}  # for the messages of manager/feeds.py
         self.handlers[ImageOrders] = self.upkeep.order
@@ -120,6 +123,8 @@ class Workload:
         """Stop the parts that started. With `leave`, remove the tasks, DNS settings and networks from this host."""
         self._leaving = leave
         await self._parts.aclose()
+        if leave:
+            await standard.remove_files(self.worker, self._state_folder)
 
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)

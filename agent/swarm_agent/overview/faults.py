@@ -2,28 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
-from swarm_agent.manager.predicates import node_is_lost
-from swarm_agent.model.checks import meaning_of, worded
+from swarm_agent.manager.predicates import is_unfit, node_is_lost
+from swarm_agent.model.checks import PROGRESS, meaning_of, reason_for, worded
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.store.view import Reader
 
 from .schema import Problem
 
+OwnFaults = Mapping[str, Sequence[Fault]]
+"""The faults of the manager that answers, by its node id. With a failed disk or no leader, the store may lack them."""
 
-def problems(view: Reader) -> Iterator[Problem]:
-    """One for each fault. A lost host has its own problem, which explains the faults of it and about it."""
+
+def current(view: Reader, own: OwnFaults | None = None) -> Iterator[tuple[Node, Fault]]:
+    """The faults that no other problem explains. A lost host explains those of it and about it, and a failed engine or
+    disk explains stalled tasks."""
+    own = own or {}
+    for node in sorted((node for node in view.all(Node) if node.faults or node.id in own), key=_name):
+        for fault in () if node_is_lost(node) else (*node.faults, *own.get(node.id, ())):
+            names_lost_host = bool(fault.peer) and node_is_lost(view.get(Node, fault.peer))
+            if not names_lost_host and not (fault.check == PROGRESS and is_unfit(node)):
+                yield node, fault
+
+
+def problems(view: Reader, own: OwnFaults | None = None) -> Iterator[Problem]:
+    """One for each fault. Two hosts that name each other are one problem."""
     told: set[tuple[str, str]] = set()
-    for node in sorted((node for node in view.all(Node) if node.faults), key=_name):
-        for fault in () if node_is_lost(node) else node.faults:
-            peer = view.get(Node, fault.peer) if fault.peer else None
-            if fault.peer and node_is_lost(peer):
-                continue
-            problem = _problem(node, fault, peer)
-            if (problem.kind, problem.id) not in told:  # two hosts that name each other are one problem
-                told.add((problem.kind, problem.id))
-                yield problem
+    for node, fault in current(view, own):
+        problem = _problem(node, fault, view.get(Node, fault.peer))
+        if (problem.kind, problem.id) not in told:
+            told.add((problem.kind, problem.id))
+            yield problem
 
 
 def _problem(node: Node, fault: Fault, peer: Node | None) -> Problem:
@@ -33,7 +43,7 @@ def _problem(node: Node, fault: Fault, peer: Node | None) -> Problem:
         id="/".join(filter(None, (*sorted((node.id, fault.peer)), fault.subject))),
         name=_name(node),
         text=worded(meaning.text, fault, *names),
-        reason="; ".join(filter(None, (fault.detail, worded(meaning.remedy, fault, *names)))),
+        reason=reason_for(fault, *names),
         severity=meaning.severity,
     )
 

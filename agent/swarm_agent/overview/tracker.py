@@ -13,11 +13,11 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
 from swarm_agent.model.deployments import Deployment
-from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.objects import Fault, Node, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
-from . import disks, faults, floating, images, notifications
+from . import disks, faults, floating, images, notifications, stalls
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
@@ -55,6 +55,7 @@ class OverviewTracker:
         self._node_problems: dict[str, Problem] = {}
         self._events: deque[EventRow] = deque(maxlen=EVENTS)
         self._summary = Summary(state="ok", text="")
+        self.own_faults: dict[str, list[Fault]] = {}  # this host's, by its node id; they count without a leader too
 
     def load(self, view: Reader, history: Iterable[Event], *, now: int, has_leader: bool) -> Iterator[None]:
         """Compute the first state. Yields after each batch, so that a large cluster does not block the event loop."""
@@ -156,7 +157,7 @@ class OverviewTracker:
         tasks: dict[str, TaskBlock | None] = {}
         for id_ in ids:
             service = view.get(Service, id_)
-            after = summarize(view, service, now) if service is not None else None
+            after = stalls.with_stall(view, service, summarize(view, service, now), now) if service else None
             before = _put(self._services, id_, after)
             old_row, old = (before.row, before.tasks) if before is not None else (None, {})
             row, new = (after.row, after.tasks) if after is not None else (None, {})
@@ -186,7 +187,7 @@ class OverviewTracker:
         problems += self._node_problems.values()
         problems += [service.problem for service in services if service.problem is not None]
         problems += (*self._volumes.problems(), *self._routes.problems())
-        problems += faults.problems(view)
+        problems += faults.problems(view, self.own_faults)
         problems += (*disks.problems(view, now), *images.problems(view, now))
         problems += notifications.problems(view, now)
         problems += floating.problems(view, now)

@@ -23,13 +23,14 @@ class OsFiles:
         self.path = Path(path)
         with _guard("create the directory", self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._fd = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         with _guard("sync", self.path.parent):  # else the new directory's name could be lost, and the log with it
             parent = os.open(self.path.parent, os.O_RDONLY | os.O_DIRECTORY)
             try:
                 os.fsync(parent)
             finally:
                 os.close(parent)
+        with _guard("open", self.path):
+            self._fd = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -45,6 +45,11 @@ class Puller:
         self._fetches: dict[tuple[str, str], tuple[asyncio.Task[str], list[Callable[[str], None]]]] = {}
         self._unreachable: dict[str, float] = {}  # registry host → time until which it is skipped
 
+    @property
+    def advances(self) -> int:
+        """A number that grows while any pull makes progress. The others may wait for their turn behind it."""
+        return self._watch.advances
+
     async def fetch(self, reference: str, auth: str, report: Callable[[str], None]) -> str:
         """Fetch the newest image for the reference. Returns the name to create a container from.
 

@@ -37,6 +37,7 @@ class PullWatch:
 
     def __init__(self) -> None:
         self._pulls: set[_WatchedPull] = set()
+        self.advances = 0  # signs of progress in any pull
 
     @contextlib.asynccontextmanager
     async def watching(self, registry: str, patience: float) -> AsyncIterator[Callable[[], None]]:
@@ -53,6 +54,7 @@ class PullWatch:
             self._pulls.discard(pull)
 
     def _progress(self, moving: _WatchedPull) -> None:
+        self.advances += 1
         moving.started, moving.patience = True, STALL_STARTED
         now = asyncio.get_running_loop().time()
         for pull in self._pulls:

@@ -17,7 +17,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
@@ -35,7 +35,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
 from swarm_agent.volumes.keeper import VolumeKeeper
 
-from . import container_config, owners, subpaths, task_state, templates
+from . import container_config, firewall_errors, owners, subpaths, task_state, templates
 from .content import ContentCopies, as_volume
 from .engine_calls import Container, Engine
 from .files import Confinement, FilesError, FileStore, MissingDependency, confinement, plan_files
@@ -67,6 +67,15 @@ class PrepareError(Exception):
 
 class _Interrupted(Exception):
     """The task is not wanted any more."""
+
+
+class Effort(NamedTuple):
+    """A task that has work to do. `mark` changes with each progress. `allowance`: the seconds that its spec allows."""
+
+    task: str
+    doing: str
+    mark: object
+    allowance: float
 
 
 class TaskNetworks(Protocol):
@@ -128,6 +137,7 @@ class Runner:
         self.leaving = False
         self._patient_until = math.inf  # monotonic; set when the engine first calls the container unhealthy
         self._awaited_since = math.inf  # monotonic; when the wait for its routed ports began
+        self._fetching = False
         self._changed = asyncio.Event()
         self._sequence = itertools.count(1)
         self._view_number = 0  # the sequence number of the inspection that `view` comes from
@@ -200,6 +210,21 @@ class Runner:
             opens_early=follows_compose(self.task.service_labels) and not (self.row is not None and self.row.early),
             patient=self._patience() > 0,
         )
+
+    def effort(self) -> Effort | None:
+        """None while the task waits for the managers, or for its program to end or become healthy."""
+        step = Step.STOP if self.leaving else task_state.decide(self.facts()).step
+        if step is Step.WAIT:
+            return None
+        allowance = 0.0
+        if step in (Step.STOP, Step.STOP_UNHEALTHY):
+            allowance = container_config.stop_grace_seconds(self.task.spec.container_spec)
+        elif step is Step.ACTIVATE:
+            allowance = start_within(self.task.service_labels) / times.SECOND or TRIAL_SECONDS
+        mark = step, self.status.state, self.status.err, self._fetching and self.host.puller.advances
+        work = "get its image" if self._fetching else "remove it" if self.leaving else f"{step.value} it"
+        doing = f"it stays in the state {self.status.state}, while the host tries to {work}"
+        return Effort(self.task.name, doing, mark, allowance)
 
     def _patience(self) -> float:
         """The seconds that an unhealthy container has left to become healthy for the first time."""
@@ -325,7 +350,9 @@ class Runner:
             self.host.changed(self)
 
     def _fail(self, error: str) -> None:
-        self._report(task_state.failed(self.status.state, error))
+        if (told := firewall_errors.explained(error, self.host.hostname)) != error:
+            log.warning("task %s (%s): %s", self.task.id, self.task.name, error)
+        self._report(task_state.failed(self.status.state, told))
 
     # --- preparing ----------------------------------------------------------------------------------------------------
 
@@ -405,12 +432,19 @@ class Runner:
 
     async def _fetch(self, spec: ContainerSpec) -> tuple[str, dict[str, str]]:
         """The engine's name for the task's image, and for each source of its content."""
-        image = await self.host.puller.fetch(image_reference(spec.image), self.task.registry_auth, self._report_image)
+        image = await self._pull(spec.image, self.task.registry_auth)
         sources = dict.fromkeys(mount.source for mount in content_mounts(self.task.spec))
         return image, {source: await self._fetch_files(source) for source in sources}
 
     async def _fetch_files(self, source: str) -> str:
-        return await self.host.puller.fetch(image_reference(source), "", self._report_image)
+        return await self._pull(source, "")
+
+    async def _pull(self, image: str, auth: str) -> str:
+        self._fetching = True
+        try:
+            return await self.host.puller.fetch(image_reference(image), auth, self._report_image)
+        finally:
+            self._fetching = False
 
     async def _stage(self) -> None:
         await self.host.merged.stage(self.task, lambda source: self._interruptible(self._fetch_files(source)))

@@ -40,7 +40,7 @@ from .log_limit import LogLimit
 from .merged_folders import MergedFolders
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
-from .runner import Runner, RunnerContext, TaskNetworks
+from .runner import Effort, Runner, RunnerContext, TaskNetworks
 from .samples import DATA_ROOT
 from .statefile import StateFile
 
@@ -102,6 +102,7 @@ class Worker:
             is_wanted=self._is_wanted,
         )
         self._data_root = DATA_ROOT
+        self.knows_data_root = False  # until the engine has named it
         self._runners: dict[str, Runner] = {}
         # Containers with our labels that no assigned task claims (task id → container id), until a complete assignment.
         self._strays: dict[str, str] = {}
@@ -203,6 +204,7 @@ class Worker:
         try:
             info = await self.engine.info()
             self._data_root = Path(info.get("DockerRootDir") or DATA_ROOT)
+            self.knows_data_root = True
             self._described = describe(info, await self.engine.plugins())
         except EngineError as error:
             log.warning("cannot read the engine's description of this host: %s", error)
@@ -271,6 +273,10 @@ class Worker:
     def statuses(self) -> list[TaskStatusUpdate]:
         """The last observed state of every task here."""
         return [TaskStatusUpdate(task_id, runner.status) for task_id, runner in self._runners.items()]
+
+    def efforts(self) -> list[Effort]:
+        """What this host is doing for its tasks now."""
+        return [effort for runner in self._runners.values() if (effort := runner.effort()) is not None]
 
     def _discard_strays(self) -> None:
         """Remove containers of tasks that this cluster does not know (any more)."""

@@ -106,6 +106,7 @@ def test_without_an_agent_it_says_where_to_look():
 
 
 def test_the_agents_error_is_shown(agent, monkeypatch):
+    monkeypatch.delitem(ANSWERS, "/swarm-agent/v1/ui/summary")
     monkeypatch.delitem(ANSWERS, "/info")
     with pytest.raises(SystemExit, match="swarmctl: page not found"):
         main(["--socket", str(agent), "status"])
@@ -204,3 +205,29 @@ def test_version(capsys):
     with pytest.raises(SystemExit, match="0"):
         main(["--version"])
     assert capsys.readouterr().out == f"swarmctl {__version__}\n"
+
+
+def test_status_begins_with_the_problems_and_can_fail_for_them(agent, capsys, monkeypatch):
+    main(["--socket", str(agent), "status", "--check", "error"])
+    assert capsys.readouterr().out.startswith("warning: rows: its backup failed\n")
+    with pytest.raises(SystemExit, match="the cluster has 2 problems"):
+        main(["--socket", str(agent), "status", "--json", "--check"])
+    assert [it["kind"] for it in json.loads(capsys.readouterr().out)["Problems"]] == ["backup", "overlap"]
+    monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/overlaps", [])
+    monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/ui/summary", {"problems": [], "level": 5})
+    main(["--socket", str(agent), "status", "--check"])
+    assert capsys.readouterr().out.startswith("no problems\n\nthis host: active")
+
+
+def test_unknown_problems_fail_the_check(agent, monkeypatch):
+    monkeypatch.delitem(ANSWERS, "/swarm-agent/v1/ui/summary")
+    main(["--socket", str(agent), "status"])
+    with pytest.raises(SystemExit, match="the cluster's problems are unknown"):
+        main(["--socket", str(agent), "status", "--check", "error"])
+
+
+def test_a_manager_shows_the_cluster_without_its_engine(agent, capsys, monkeypatch):
+    monkeypatch.delitem(ANSWERS, "/info")
+    main(["--socket", str(agent), "status"])
+    printed = capsys.readouterr().out
+    assert "cannot ask its engine" in printed and "whoami:1" in printed

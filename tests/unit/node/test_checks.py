@@ -17,7 +17,7 @@ class Subject:
         self.answers = asyncio.Event()
         self.answers.set()
         self.checks = HostChecks(self.reports.append)
-        self.checks.add("engine", self.test, hung=BROKEN, **options)
+        self.checks.add("engine", self.test, hung=lambda: BROKEN, **options)
 
     async def test(self):
         self.calls += 1

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.raft_roster import RaftRoster, plan
 from swarm_agent.model.errors import leave_warning
-from swarm_agent.model.objects import ManagerStatus, Node
+from swarm_agent.model.objects import Fault, ManagerStatus, Node
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.raft.settings import MemberStatus, Status
 from tests.memory_store import memory_store
@@ -149,3 +149,12 @@ def test_a_manager_that_leaves_gets_swarms_warning(reachable, unreachable, words
         "You are attempting to leave the swarm on a node that is participating as a manager. " + words
     )
     assert "--force" in text
+
+
+def test_a_leader_whose_disk_fails_hands_over_unless_all_disks_fail():
+    def failing(id_):
+        return replace(node(id_), faults=[Fault(check="storage")])
+
+    assert plan([failing(1), failing(2), node(3, availability="drain")], THREE).successor == 3
+    assert plan([failing(1), failing(2), failing(3)], THREE).successor == 0
+    assert plan([node(1, availability="drain"), failing(2), failing(3)], THREE).successor == 0

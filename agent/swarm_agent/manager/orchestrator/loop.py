@@ -10,7 +10,16 @@ import logging
 import random
 from collections.abc import Callable, Sequence
 
-from swarm_agent.manager.predicates import Mode, evicts_tasks, has_ended, is_active, is_running, mode_of
+from swarm_agent.manager.predicates import (
+    ACTIVE,
+    Mode,
+    evicts_tasks,
+    has_ended,
+    is_active,
+    is_running,
+    mode_of,
+    update_state,
+)
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
 from swarm_agent.model.checks import Effect, effect_on
 from swarm_agent.model.extensions import DEPENDS_ON
@@ -148,6 +157,8 @@ class Orchestrator:
         return has_ended(new) or (is_running(new) and (bool(new.update or new.claims) or new.cause not in _FILLING))
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
+        if old is not None and new is not None and effect_on(new) < effect_on(old):  # an update may wait for any host
+            self._services.mark_all(it.id for it in self._store.view().all(Service) if update_state(it) in ACTIVE)
         if new is not None and affects_placement(old, new):
             self._nodes.mark(node_id)
             if is_active(new):

@@ -11,6 +11,8 @@ Unlike in Swarm, a drain is start-first if the service's update order is start-f
 
 A task with managed volumes starts only when no rival can run, however long that takes. On a drained node, it runs until
 the move of its volumes stops it (volumes.py), and while its service cannot spare the slot (slots.py).
+
+faults.py has the rules for a node whose engine does not answer.
 """
 
 from __future__ import annotations
@@ -41,6 +43,7 @@ from swarm_agent.model.times import rfc3339
 
 from .attempts import should_restart
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
+from .faults import may_write_unseen, needs_stand_in
 from .service_plan import ServicePlan
 from .slots import why_needed
 from .tasks import Cause, age_order, created_ns, is_waiting, restart_ns
@@ -82,6 +85,8 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
             _follow_volume(plan, task, tasks)
         elif task.node_id and is_drained(plan.node_of(task)):
             _leave_drained(plan, task, tasks)
+        elif needs_stand_in(plan, task):
+            _add_stand_in(plan, task, tasks)
         elif task.cause == Cause.REBALANCE and not was_assigned(task):
             _give_up_move(plan, task, tasks)
     _stop_surplus(plan, tasks)
@@ -101,16 +106,20 @@ def _is_settled(plan: ServicePlan, tasks: Sequence[Task]) -> bool:
 
 
 def _is_misplaced(plan: ServicePlan, task: Task) -> bool:
-    return bool(task.node_id) and evicts_tasks(plan.node_of(task))
+    if not task.node_id:
+        return False
+    node = plan.node_of(task)
+    return node is None or evicts_tasks(node) or (bool(node.faults) and needs_stand_in(plan, task))
 
 
 def _start_when_due(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Start a waiting replacement if its delay is over, its predecessors have stopped and its dependencies are met."""
     if _awaits_dependencies(plan, task) or not plan.is_due(restart_ns(task)) or has_rival(plan, task):
         return
-    if any(_still_stops(plan, other) for other in plan.current(tasks)) and not plan.is_due(
-        created_ns(task) + STOP_TIMEOUT
-    ):
+    stopping = [other for other in plan.current(tasks) if _still_stops(plan, other)]
+    if any(may_write_unseen(plan, other) for other in stopping):
+        return
+    if stopping and not plan.is_due(created_ns(task) + STOP_TIMEOUT):
         return
     if plan.gate.needs:
         plan.change(task, cleared=True)
@@ -178,7 +187,8 @@ def _is_spare(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> bool:
     must stop retries of the new one."""
     if update_state(plan.service) not in PAUSED_STATES or plan.is_outdated(task):
         return False
-    return any(is_running(other) and not node_is_lost(plan.node_of(other)) for other in _siblings(plan, task, tasks))
+    others = (other for other in _siblings(plan, task, tasks) if not needs_stand_in(plan, other))
+    return any(is_running(other) and not node_is_lost(plan.node_of(other)) for other in others)
 
 
 def _evict(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -> None:
@@ -220,6 +230,14 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
         plan.create_after(task, Cause.DRAIN, restart_after=plan.now_text, update=task.update)
 
 
+def _add_stand_in(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
+    """`_stop_surplus` keeps whichever of the two is first known to run. `_replace_ended` handles a stand-in that fails,
+    with the usual delay and attempts."""
+    is_first = all(needs_stand_in(plan, other) for other in _siblings(plan, task, tasks))
+    if is_first and should_restart(tasks[-1], tasks):
+        plan.create_after(task, Cause.ENGINE_SILENT, update=task.update)
+
+
 def _give_up_move(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Cancel a start-first rebalancing move whose new task finds no node in time. The old task stays."""
     is_served = any(_serves(plan, other) for other in _successors(plan, task, tasks))
@@ -244,7 +262,7 @@ def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:
         return
     fresh = [task for task in live if not plan.is_outdated(task)]
     serving = [task for task in live if _serves(plan, task)]
-    candidates = [task for task in fresh if task in serving and not is_drained(plan.node_of(task))]
+    candidates = [task for task in fresh if task in serving and not _is_misplaced(plan, task)]
     if candidates:
         # A rebalancing move starts next to a healthy task and takes over once it runs.
         arriving = [it for it in live if it.cause == Cause.REBALANCE and not it.update and not has_ended(it)]

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 
 from swarm_agent.manager.predicates import Mode, is_live, is_running, mode_of
 from swarm_agent.manager.scheduler import pins
+from swarm_agent.model.checks import engine_is_silent
 from swarm_agent.model.extensions import MAX_DOWN, max_down
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
@@ -38,6 +39,8 @@ def down_slots(view: Reader, service: Service) -> list[int]:
 def _is_up(view: Reader, task: Task) -> bool:
     node, ledger = view.get(Node, task.node_id), pins.StoreLedger(view)
     if not (is_live(task) and is_running(task)) or node is None or node.status.state != "ready":
+        return False
+    if engine_is_silent(node):
         return False
     return not pins.must_stop(ledger, task) and all(volume.move is None for volume in pins.owned(ledger, task))
 

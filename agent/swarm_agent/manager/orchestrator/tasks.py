@@ -46,6 +46,7 @@ class Cause(enum.StrEnum):
     JOB = "job"  # a job's run
     REBALANCE = "rebalance"  # its predecessor's node has more than its share of tasks
     VOLUME = "volume"  # its predecessor's volume moved, or got other data
+    ENGINE_SILENT = "engine-silent"  # its predecessor's engine does not answer
 
 
 def replicas_of(service: Service) -> int:

@@ -24,7 +24,8 @@ replaces it stop-first (stop_first.py).
 No slot starts while a dependency is unmet (dependencies.py). A job that has failed for good fails the update.
 
 Tasks with managed volumes are always replaced stop-first, and not while a volume would keep the new task waiting.
-A service with a volume for each slot also waits for its other slots (slots.py).
+A service with a volume for each slot also waits for its other slots (slots.py). A task is not stopped while a failed
+check of its host would keep the new task waiting (faults.py).
 """
 
 from __future__ import annotations
@@ -55,6 +56,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from .attempts import has_done_its_work
 from .defaults import update_config
 from .dependencies import Wait
+from .faults import fault_obstacle
 from .service_plan import ServicePlan
 from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
@@ -138,7 +140,8 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     stuck = any(map(is_unplaceable, made.values()))
     wait: Wait | str | None = plan.wait() if waiting or stuck or plan.gate.old_version else None
     starting = waiting[: max(0, parallelism - busy)]
-    wait = wait or update_obstacle(plan, (task for key in starting for task in slots[key])) or None
+    leaving = [task for key in starting for task in slots[key]]
+    wait = wait or fault_obstacle(plan, leaving) or update_obstacle(plan, leaving) or None
     if wait is None:
         for key in plan.while_room(starting):
             if reason := why_needed(plan.tx, plan.service, slots[key], at_least=parallelism):

@@ -20,8 +20,9 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import accepts_tasks, is_live, was_assigned
+from swarm_agent.manager.predicates import accepts_tasks, is_live, is_unfit, was_assigned
 from swarm_agent.manager.reconcile.core_loop import CoreLoop
+from swarm_agent.model.checks import refusals
 from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
@@ -139,12 +140,14 @@ class SchedulerCore:
             return [], tasks
         decisions, free, stamp = [], [], rfc3339(now)
         for task in tasks:
-            homes = () if task.cause == REBALANCE else self._homes.of(task)
+            homes = [] if task.cause == REBALANCE else list(self._homes.of(task))
             fitting = (info for info in homes if demand.refuses(info) is None and not info.penalty(demand.key, now))
             if (pin := pin_of(self._ledger, task)) is not None:
                 decisions += self._decide_pinned(task, pin, demand, stamp)
             elif (home := next(fitting, None)) is not None:
                 decisions.append(self._assign(task, home, demand, ASSIGNED, stamp))
+            elif reason := _why_home_refuses(homes, demand):
+                decisions += self._block([task], reason, stamp)
             else:
                 free.append(task)
         return decisions, free
@@ -185,6 +188,14 @@ class SchedulerCore:
         ]
         group.update((task.id, task) for task in (*tasks, *reports))
         return reports
+
+
+def _why_home_refuses(homes: Iterable[NodeInfo], demand: Demand) -> str:
+    """Why a task must wait for its home: only a failed check keeps it away. Elsewhere it would start on empty data."""
+    for info in (info for info in homes if is_unfit(info.node)):
+        if demand.refuses(NodeInfo(replace(info.node, faults=[]))) is None:
+            return f"its data is on {info.node.description.hostname}, but {refusals(info.node)[0]}"
+    return ""
 
 
 def _is_due(task: Task) -> bool:

@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from swarm_agent.background import Listeners, end
 from swarm_agent.model.checks import CheckReport, bounded
@@ -29,7 +30,7 @@ Test = Callable[[], Awaitable[Sequence[Fault]]]
 class _AddedCheck:
     name: str
     test: Test
-    hung: Fault
+    hung: Callable[[], Fault]
     every: int
     verdict: CheckVerdict
     running: asyncio.Task[Sequence[Fault]] | None = None
@@ -49,14 +50,14 @@ class HostChecks:
         name: str,
         test: Test,
         *,
-        hung: Fault | None = None,
+        hung: Callable[[], Fault] | None = None,
         every: int = 1,
         confirm: int = CONFIRM,
         clear: int = CLEAR,
     ) -> None:
-        """Add a check. `test` returns its findings, and runs each `every` rounds while it has none. `hung`: the finding
-        while it does not return. `confirm` and `clear`: see `CheckVerdict`."""
-        hung = hung or Fault(check=name, detail="the test does not end", untested=True)
+        """Add a check. `test` returns its findings, and runs each `every` rounds while it has none. `hung` gives the
+        finding while it does not return. `confirm` and `clear`: see `CheckVerdict`."""
+        hung = hung or partial(Fault, check=name, detail="the test does not end", untested=True)
         self._checks.append(_AddedCheck(name, test, hung, every, CheckVerdict(confirm, clear)))
 
     async def run(self) -> None:
@@ -73,7 +74,7 @@ class HostChecks:
     def _round(self, number: int) -> None:
         for check in self._checks:
             if check.running is not None and not check.running.done():
-                check.verdict.no_result(check.hung)
+                check.verdict.no_result(check.hung())
                 continue
             if check.running is not None:
                 check.verdict.result(check.running.result())
@@ -95,7 +96,7 @@ async def _findings(check: _AddedCheck) -> Sequence[Fault]:
         return await check.test()
     except Exception as error:  # a test that cannot run has not passed
         log.debug("cannot run the check of the %s", check.name, exc_info=True)
-        return [Fault(check=check.name, subject=check.hung.subject, detail=reason_of(error), untested=True)]
+        return [Fault(check=check.name, subject=check.hung().subject, detail=reason_of(error), untested=True)]
 
 
 def _log_changes(before: Sequence[Fault], after: Sequence[Fault]) -> None:

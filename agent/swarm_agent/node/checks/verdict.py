@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.model.objects import Fault, FaultKey
 
 CONFIRM = 3  # rounds in a row that make a finding a fault
-LASTING = 4  # further rounds after which it is `lasting`
+LASTING = 3  # further rounds after which it is `lasting`
 CLEAR = 2  # results in a row that end it
 
 

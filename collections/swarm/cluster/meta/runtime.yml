@@ -15,6 +15,7 @@ action_groups:
     - swarm_network_info
     - swarm_node
     - swarm_node_info
+    - swarm_problem_info
     - swarm_ready
     - swarm_secret
     - swarm_secret_info

@@ -1,0 +1,18 @@
+"""Tests that the engine answers."""
+
+from __future__ import annotations
+
+from swarm_agent.engine import EngineError, EngineHttp
+from swarm_agent.model.checks import ENGINE
+from swarm_agent.model.objects import Fault
+
+HUNG = Fault(check=ENGINE, detail="a request to it does not end")
+
+
+async def findings(engine: EngineHttp) -> list[Fault]:
+    """The engine asks containerd for its version. It would answer /_ping even while containerd hangs."""
+    try:
+        await engine.ask("GET", "/version")
+    except EngineError as error:
+        return [HUNG if isinstance(error.__cause__, TimeoutError) else Fault(check=ENGINE, detail=str(error))]
+    return []

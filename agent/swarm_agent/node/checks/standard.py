@@ -1,0 +1,39 @@
+"""The checks of a host's engine, disks, firewall and tasks."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from swarm_agent.model.checks import ENGINE, FIREWALL, PROGRESS, STORAGE
+from swarm_agent.model.objects import Fault
+from swarm_agent.worker.worker import Worker
+
+from . import engine, storage
+from .firewall import FirewallCheck
+from .progress import ProgressCheck
+from .runner import ROUND, HostChecks
+
+EVERY = 2  # rounds; with the three that confirm a fault, it is reported within 25 s
+
+
+def add_to(checks: HostChecks, worker: Worker, state_folder: Path) -> None:
+    progress = ProgressCheck(ROUND)
+
+    async def stalled_tasks() -> list[Fault]:
+        return progress.findings(worker.efforts())
+
+    async def data_root() -> list[Fault]:
+        return await storage.findings(worker.data_root()) if worker.knows_data_root else []
+
+    checks.add(ENGINE, partial(engine.findings, worker.engine), hung=lambda: engine.HUNG, every=EVERY)
+    checks.add(STORAGE, partial(storage.findings, state_folder), hung=partial(storage.hung, state_folder), every=EVERY)
+    checks.add(STORAGE, data_root, hung=lambda: storage.hung(worker.data_root()), every=EVERY)
+    checks.add(FIREWALL, FirewallCheck(worker.engine).findings, every=EVERY)
+    checks.add(PROGRESS, stalled_tasks, confirm=1, clear=1)
+
+
+async def remove_files(worker: Worker, state_folder: Path) -> None:
+    """Remove what the checks wrote, when the host leaves its cluster."""
+    for folder in (state_folder, *([worker.data_root()] if worker.knows_data_root else ())):
+        await storage.remove_file(folder)

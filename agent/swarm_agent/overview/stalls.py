@@ -1,0 +1,64 @@
+"""The problem of a service whose task waits for the managers, or for its host to accept it, without an end.
+
+The hosts watch the tasks that they work on (node/checks/progress.py).
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from swarm_agent.manager.orchestrator.tasks import changed_ns, is_waiting, restart_ns
+from swarm_agent.manager.predicates import is_held, is_live
+from swarm_agent.manager.scheduler.pins import StoreLedger, rival_of
+from swarm_agent.model import specs
+from swarm_agent.model.checks import STALLED_AFTER
+from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import SECOND
+from swarm_agent.store.view import Reader
+
+from .schema import Problem
+from .services import ServiceSummary, host_name
+
+_BEFORE_HOST = (TaskState.NEW, TaskState.PENDING, TaskState.ASSIGNED)
+
+
+def with_stall(view: Reader, service: Service, summary: ServiceSummary, now: int) -> ServiceSummary:
+    """The summary with this problem, unless it has another."""
+    if summary.problem is not None or all(block.state == TaskState.RUNNING for block in summary.tasks.values()):
+        return summary
+    limits = [(limit, task) for task in view.find(Task, service_id=service.id) if (limit := stalls_at(task))]
+    if not limits:
+        return summary
+    limit, task = min(limits, key=lambda pair: pair[0])
+    if limit > now:
+        return replace(summary, recheck_at=min(limit, summary.recheck_at or limit))
+    problem = Problem(
+        kind="service",
+        id=service.id,
+        name=service.spec.name,
+        text=f"task {task.name} makes no progress",
+        reason=_reason(view, task),
+        severity="warning" if summary.row.running else "bad",
+    )
+    return replace(summary, problem=problem, busy=False)
+
+
+def stalls_at(task: Task) -> int:
+    """From when the task's present wait is too long; 0 if it does not wait, or waits for a dependency. A restart delay
+    and the predecessor's time to stop do not count."""
+    awaits_start = task.status.state is TaskState.READY and is_waiting(task) and not is_held(task)
+    if not (awaits_start or task.status.state in _BEFORE_HOST) or not is_live(task):
+        return 0
+    container = task.spec.container_spec or specs.ContainerSpec()
+    return max(changed_ns(task), restart_ns(task)) + (container.stop_grace_period or 0) + STALLED_AFTER * SECOND
+
+
+def _reason(view: Reader, task: Task) -> str:
+    if task.status.err:
+        return task.status.err
+    if task.status.state is TaskState.ASSIGNED:
+        return f"{host_name(view, task.node_id)} has not accepted it"
+    if task.status.state is TaskState.READY:
+        return rival_of(StoreLedger(view), task) or "the previous task of its slot has not stopped"
+    return f"it stays in the state {task.status.state}; see: swarmctl explain {task.name}"

@@ -1,0 +1,20 @@
+"""The module swarm_problem_info, against the agent's API."""
+
+from msgspec.structs import replace
+
+from swarm_agent.model.objects import Fault
+from tests.unit.api.kit import make_node
+
+
+async def test_problems_are_returned_and_fail_the_module_on_request(swarm, module):
+    assert (await module("swarm_problem_info", fail_on="warning"))["problems"] == []
+    node = replace(make_node("node00000000000000000000b", "second"), faults=[Fault(check="clock")])
+    await swarm.store.update(lambda tx: tx.create(node))
+    found = await module("swarm_problem_info", fail_on="error", check=True)
+    assert [(it["kind"], it["name"], it["severity"]) for it in found["problems"]] == [("clock", "second", "warning")]
+    assert not found.get("failed")
+    assert "the clock of second differs" in (await module("swarm_problem_info", fail_on="warning"))["msg"]
+
+
+async def test_unknown_problems_fail_the_module(module):
+    assert "the cluster's problems are unknown" in (await module("swarm_problem_info"))["msg"]

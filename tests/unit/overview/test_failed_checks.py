@@ -1,0 +1,61 @@
+"""The problems of failed checks and of tasks that wait without an end."""
+
+import time
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.model.checks import STALLED_AFTER
+from swarm_agent.model.objects import Fault, Node
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.node import cluster_metrics
+from tests.unit.overview.test_tracker import World
+
+
+def problems_after(world, seconds):
+    world.look()
+    world.tracker.update(world.store.view(), [], now=time.time_ns() + seconds * SECOND, has_leader=True)
+    return [(problem.text, problem.reason) for problem in world.tracker.summary.problems]
+
+
+async def test_a_failed_engine_is_the_summary_and_explains_stalled_tasks():
+    world = await World().start()
+    faults = [Fault(check="engine"), Fault(check="progress", subject="web.2.t2")]
+    await world.put(replace(world.store.view().get(Node, "n2"), faults=faults))
+    world.look()
+    summary = world.tracker.summary
+    assert (summary.state, summary.text, len(summary.problems)) == ("bad", "The engine of host2 does not answer", 1)
+    metrics = "".join(cluster_metrics.families(world.store.view(), 0))
+    assert 'swarm_node_check_failed{host="host2",check="engine",peer=""} 1' in metrics
+
+
+async def test_a_manager_shows_its_own_fault_that_it_cannot_store():
+    world = await World().start()
+    world.tracker.own_faults = {"n1": [Fault(check="storage", subject="/state")]}
+    world.look()
+    assert world.tracker.summary.text == "host1 cannot write to the disk of /state"
+
+
+@pytest.mark.parametrize(
+    ("state", "desired", "reason"),
+    [
+        (TaskState.ASSIGNED, TaskState.RUNNING, "host2 has not accepted it"),
+        (TaskState.READY, TaskState.READY, "the previous task of its slot has not stopped"),
+    ],
+)
+async def test_a_task_that_waits_too_long_is_a_problem_until_it_goes_on(state, desired, reason):
+    world = await World().start()
+    await world.put(world.task("t2", 2, "n2", state, desired_state=desired))
+    assert problems_after(world, STALLED_AFTER - 30) == []
+    assert problems_after(world, STALLED_AFTER + 30) == [("task web.2.t2 makes no progress", reason)]
+    later = time.time_ns() + 2 * STALLED_AFTER * SECOND
+    assert 'swarm_service_stalled{service="web"} 1' in "".join(cluster_metrics.families(world.store.view(), later))
+    await world.put(world.task("t2", 2, "n2"))
+    assert problems_after(world, STALLED_AFTER + 30) == []
+
+
+async def test_a_restart_delay_is_no_stall():
+    world, due = await World().start(), rfc3339(time.time_ns() + 3600 * SECOND)
+    await world.put(world.task("t2", 2, "n2", TaskState.READY, desired_state=TaskState.READY, restart_after=due))
+    assert problems_after(world, 3600) == []

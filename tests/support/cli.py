@@ -21,7 +21,7 @@ from ansible_collections.swarm.lab.plugins.module_utils import engine, hosts, li
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
 from ansible_collections.swarm.lab.plugins.module_utils.identity import host_names
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
-from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST
+from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE, ENGINES, NEWEST
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
 from ansible_collections.swarm.lab.plugins.module_utils.stores import STORES
 
@@ -253,8 +253,16 @@ def _parser() -> argparse.ArgumentParser:
     sub = add("up", up, "create the hosts or reuse existing ones, and wait until they are ready")
     sub.add_argument("--hosts", type=int, default=3, metavar="N", help="number of hosts (default: 3)")
     sub.add_argument("--managers", type=int, default=1, metavar="N", help="number of managers (default: 1)")
-    sub.add_argument(
+    system = sub.add_mutually_exclusive_group()
+    system.add_argument(
         "--engine", choices=ENGINES, help=f"Docker engine version (default: that of the existing hosts, or {NEWEST})"
+    )
+    system.add_argument(
+        "--bare",
+        dest="engine",
+        action="store_const",
+        const=BARE,
+        help="hosts like a new rented server: a firewall, sudo-rs with a password, and no engine yet",
     )
     sub.add_argument(
         "--store", choices=STORES, help=f"image store (default: that of the existing hosts, or containerd for {NEWEST})"

@@ -17,6 +17,7 @@ lab_router: false
 lab_subnet: ""
 
 # The hosts' Docker engine: "20.10" (on Debian 12), "26.1" or "28.5" (on Debian 13).
+# bare: container hosts of Debian sid that have a firewall and must install their engine.
 # If only `lab_suite` is set, to bookworm or trixie, the hosts get the engine of that Debian release.
 lab_engine: "{{ {'bookworm': '20.10', 'trixie': '26.1'}[lab_suite] if lab_suite is defined else '28.5' }}"
 

@@ -35,9 +35,9 @@ argument_specs:
         type: str
         default: ""
       lab_engine:
-        description: Version of the hosts' Docker engine. Their Debian release follows from it.
+        description: Version of the hosts' Docker engine. Their Debian release follows from it. C(bare) is Debian sid without one.
         type: str
-        choices: ["20.10", "26.1", "28.5"]
+        choices: ["20.10", "26.1", "28.5", bare]
         default: "28.5"
       lab_suite:
         description: Debian release of the hosts. They get the engine of that release, unless O(lab_engine) is set.
@@ -69,9 +69,9 @@ argument_specs:
     author: swarm.cluster contributors
     options:
       lab_engine:
-        description: Version of the hosts' Docker engine. Their Debian release follows from it.
+        description: Version of the hosts' Docker engine. Their Debian release follows from it. C(bare) is Debian sid without one.
         type: str
-        choices: ["20.10", "26.1", "28.5"]
+        choices: ["20.10", "26.1", "28.5", bare]
         default: "28.5"
       lab_suite:
         description: Debian release of the hosts. They get the engine of that release, unless O(lab_engine) is set.

@@ -1,4 +1,10 @@
 ---
+- name: Check that the hosts can be virtual machines
+  ansible.builtin.assert:
+    that: lab_engine != 'bare'
+    fail_msg: Only the driver container has bare hosts.
+    quiet: true
+
 - name: Look for missing programs
   swarm.lab.lab_info:
     programs: "{{ lab_vm_programs }}"

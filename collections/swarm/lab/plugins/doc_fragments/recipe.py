@@ -14,9 +14,11 @@ options:
     type: path
     required: true
   engine:
-    description: Version of the Docker engine. It determines the Debian release of the hosts. Required without O(suite).
+    description:
+      - Version of the Docker engine. It determines the Debian release of the hosts. Required without O(suite).
+      - V(bare) means container hosts of Debian sid without an engine, from the folder C(bare-image) beside O(source).
     type: str
-    choices: ["20.10", "26.1", "28.5"]
+    choices: ["20.10", "26.1", "28.5", bare]
   suite:
     description: Debian release of the hosts. They get the engine of that release, unless O(engine) is set.
     type: str

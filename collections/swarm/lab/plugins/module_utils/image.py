@@ -16,7 +16,7 @@ from typing import Any
 
 from .command import run
 from .engine import docker, docker_attempt
-from .releases import ENGINES, OFFERED, SUITES, Release
+from .releases import BARE, OFFERED, RELEASES, SUITES, Release
 from .state import Home
 
 REPOSITORY = "swarmlab/host"
@@ -42,7 +42,8 @@ class Recipe:
     """The inputs of an image.
 
     `source` is the folder with `packages`, `customize`, an optional `setup`, and the files that they install. `base` is
-    an optional second folder whose packages and files are also used. `engine` is a key of ENGINES.
+    an optional second folder whose packages and files are also used. `engine` is a key of RELEASES. A bare image
+    uses only the files of its base.
     """
 
     source: Path
@@ -56,10 +57,11 @@ class Recipe:
 
     @property
     def release(self) -> Release:
-        return ENGINES[self.engine]
+        return RELEASES[self.engine]
 
     def packages(self) -> list[str]:
-        lines = [line.strip() for folder in self.folders for line in (folder / "packages").read_text().splitlines()]
+        folders = (self.source,) if self.engine == BARE else self.folders
+        lines = [line.strip() for folder in folders for line in (folder / "packages").read_text().splitlines()]
         return sorted({*self.release.packages, *(line for line in lines if line and not line.startswith("#"))})
 
     @property
@@ -77,7 +79,7 @@ class Recipe:
 # Parameters of the modules that build images. The doc fragment `recipe` describes them.
 RECIPE_SPEC: dict[str, dict[str, object]] = {
     "source": {"type": "path", "required": True},
-    "engine": {"type": "str", "choices": [*ENGINES]},
+    "engine": {"type": "str", "choices": [*RELEASES]},
     "suite": {"type": "str", "choices": [*SUITES]},
     "mirrors": {"type": "list", "elements": "str", "default": []},
 }
@@ -86,13 +88,16 @@ RECIPE_SPEC: dict[str, dict[str, object]] = {
 def recipe_of(params: Mapping[str, Any], base: Path | None = None) -> Recipe:
     """Build a recipe from a module's parameters."""
     version = params["engine"] or SUITES[params["suite"]]
-    return Recipe(Path(params["source"]), version, tuple(params["mirrors"]), base)
+    source, mirrors = Path(params["source"]), tuple(params["mirrors"])
+    if version == BARE:
+        return Recipe(source.with_name("bare-image"), version, mirrors, base=source)
+    return Recipe(source, version, mirrors, base)
 
 
 def engine_of(tag: str) -> str:
     """Return the engine version in an image tag, or "" if the tag has no known version."""
     version = tag.partition(":")[2].partition("-")[0]
-    return version if version in ENGINES else ""
+    return version if version in RELEASES else ""
 
 
 def present(recipe: Recipe) -> bool:
@@ -135,6 +140,8 @@ def mmdebstrap(recipe: Recipe, form: str, target: Path) -> Sequence[str]:
         f"--format={form}",
         f"--include={','.join(recipe.packages())}",
         '--aptopt=APT::Install-Recommends "false"',
+        # The package lists of sid expire after a week. An outdated mirror is good enough for a lab.
+        *(['--aptopt=Acquire::Check-Valid-Until "false"'] if recipe.engine == BARE else []),
         *(f"--dpkgopt={option}" for option in _LEAVE_OUT),
         *([f"--setup-hook={setup}"] if setup.exists() else []),
         *(f"--setup-hook={command}" for command in newer),

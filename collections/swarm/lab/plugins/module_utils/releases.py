@@ -33,5 +33,8 @@ ENGINES = {
 OLDEST, *_, NEWEST = ENGINES
 SUITES = {release.suite: engine for engine, release in ENGINES.items() if not release.installed}
 """The engine that each Debian release packages."""
+BARE = "bare"
+"""Takes the place of an engine's version for hosts that have none. They run Debian sid, and can install its engine."""
+RELEASES = {**ENGINES, BARE: Release("sid")}
 OFFERED = "/usr/share/lab/packages"
 """Folder on hosts with an old engine. It holds an apt repository with the packages of the newest engine."""

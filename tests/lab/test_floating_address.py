@@ -7,11 +7,12 @@ from contextlib import closing
 
 import pytest
 
+from swarm_agent.model.routes import HEALTH_PATH
 from tests.support import failover
 from tests.support.failover import RANK, floating, holders
 from tests.support.faults import WAIT, get
 from tests.support.playbooks import play
-from tests.support.routers import Connection, ask
+from tests.support.routers import Clients, Connection, ask
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
@@ -133,6 +134,39 @@ def test_clients_do_not_stay_with_a_standby_that_is_cut_off(lab, holder, trust):
         eventually(lambda: len({ask(floating(lab), "web.test", trust)["container"] for _ in range(6)}) == 2, 20)
     finally:
         lab.heal()
+
+
+def problems(manager):
+    return json.loads(manager.exec("swarmctl status --json").out)["problems"]
+
+
+def health(host):
+    return host.exec(f"curl -s -o /dev/null -w %{{http_code}} http://127.0.0.1{HEALTH_PATH}").out
+
+
+def test_a_router_that_loses_its_link_to_a_task_gives_way_and_updates_go_on(lab, user, holder, trust):
+    """The holder and the only host of "shop" lose each other. Both reach the third host."""
+    far, third = (host for host in lab if host is not holder)
+    create = f"service create --name shop --constraint node.hostname=={far.name} -l swarm.http.host=shop.test whoami"
+    third.docker(create, timeout=WAIT)
+    try:
+        eventually(lambda: ask(holder, "shop.test", trust), WAIT)
+        lab.cut(holder.name, far.name)
+        [named] = eventually(lambda: [it for it in problems(third) if it["kind"] == "link"], WAIT)
+        assert holder.name in named["text"] and far.name in named["text"]
+        assert f"{holder.name} may reach no task of shop" in named["reason"]
+        eventually(lambda: only_holder(lab) is not holder and ask(floating(lab), "shop.test", trust), WAIT)
+        assert [health(host) for host in (holder, far, third)] == ["503", "200", "200"]
+        eventually(lambda: "is ready only on some routers" in third.exec("swarmctl explain shop").out, WAIT)
+        with Clients(lab, "web.test", trust) as clients:
+            third.docker("service update --force web", timeout=WAIT)
+        assert clients.failures == []
+        assert len({holder.http(8080)["container"] for _ in range(30)}) == 2
+        lab.heal()
+        eventually(lambda: health(holder) == "200" and "link" not in [it["kind"] for it in problems(third)], WAIT)
+    finally:
+        lab.heal()
+        third.docker("service rm shop")
 
 
 def test_addresses_that_cannot_work_are_refused_before_any_change(lab, user, holder):

@@ -208,6 +208,7 @@ class Bed:
 
     SUBNETS = {"ingress": "10.0.0", "net1": "10.0.1", "dual": "10.0.2"}
     DUAL = DualStack("10.0.2.0/24", "fd00:2::/64")
+    PROGRAM = HERE / "network_host.py"  # of each host
 
     def __init__(
         self,
@@ -302,7 +303,7 @@ class Bed:
             [
                 *f"ip netns exec {self.prefix}{name}".split(),
                 sys.executable,
-                str(self.tree / OLD_HOST if self.tree else HERE / "network_host.py"),
+                str(self.tree / OLD_HOST if self.tree else self.PROGRAM),
                 name,
                 address,
                 "",

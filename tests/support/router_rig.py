@@ -76,9 +76,9 @@ class Task:
         self.frozen = False
         self._runner = web.ServerRunner(web.Server(self._answer), shutdown_timeout=0.01)
 
-    async def start(self):
+    async def start(self, address="127.0.0.1"):
         await self._runner.setup()
-        await web.TCPSite(self._runner, "127.0.0.1", 0).start()
+        await web.TCPSite(self._runner, address, 0).start()
         self.port = self._runner.addresses[0][1]
 
     async def stop(self):
@@ -108,6 +108,20 @@ class Task:
         return web.json_response(about, status=500 if request.path == "/fail" else 200)
 
 
+class Paths:
+    """What the probes have found, and what the other routers announce."""
+
+    def __init__(self):
+        self.own, self.others = None, []
+
+    def cut_off(self, tables):
+        return tables.unreached
+
+    def other_routers(self, own):
+        self.own = own
+        return self.others
+
+
 class Plane:
     """A data plane whose kernel applies everything at once."""
 
@@ -115,6 +129,7 @@ class Plane:
         self.consumers = Consumers()
         self.tables = NetworkTables()
         self.welcomes = []
+        self.paths = Paths()
 
     def welcome(self, message):
         self.welcomes.append(message)
@@ -188,14 +203,14 @@ class Rig:
             describe=lambda: f"{self.report}\n{self.log.read_text()}",
         )
 
-    async def add_task(self, service, name):
+    async def add_task(self, service, name, address="127.0.0.1"):
         task = self.tasks[name] = Task(name)
-        await task.start()
-        await self.add_row(service, name, task.port)
+        await task.start(address)
+        await self.add_row(service, name, task.port, address)
         return task
 
-    async def add_row(self, service, name, port, **more):
-        addresses = (AddressRow("net", "127.0.0.1", ""),)
+    async def add_row(self, service, name, port, address="127.0.0.1", **more):
+        addresses = (AddressRow("net", address, ""),)
         self.rows[name] = EndpointRow(name, service, service, 1, "", addresses, exposed=(port,), **more)
         await self.publish()
 
@@ -219,11 +234,12 @@ class Rig:
         ]
         return all(row[4] == "0" for row in rows if row[1].startswith(f"{name}."))
 
-    async def publish(self):
+    async def publish(self, unreached=()):
         """Hand the rows to the router, and wait for its acknowledgement."""
         hosts = dict.fromkeys(self.rows, "127.0.0.1")
         networks = [Network(id="net", spec=NetworkSpec(ingress=True))]
-        self.plane.tables = NetworkTables(networks, {"net": "127.0.0.1/8"}, hosts, list(self.rows.items()))
+        own, rows = {"net": "127.0.0.1/8"}, list(self.rows.items())
+        self.plane.tables = NetworkTables(networks, own, hosts, rows, unreached=frozenset(unreached))
         self.plane.consumers.update(self.plane.tables, lambda: None)
         assert await self.plane.consumers.wait_applied(30 * PATIENCE) == [], self.report
 

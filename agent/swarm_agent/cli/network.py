@@ -215,6 +215,7 @@ def mesh(agent: Agent, console: Console, what: str, json: bool) -> None:
         swarmctl mesh --json         the same as JSON
 
     A "draining" task keeps its connections and gets no new ones: it is stopping, or not ready yet.
+    An "unreached" task is behind a broken path, and gets new connections only if no other task can.
     """
     report = agent.json("/swarm-agent/v1/mesh")
     shown = [item for item in report["frontends"] if matches(item, what)]

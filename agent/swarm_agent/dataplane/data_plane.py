@@ -40,6 +40,7 @@ from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
 from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers
 from swarm_agent.network.report import MeshReport
 from swarm_agent.network.rescue import keep_reachable
+from swarm_agent.paths.monitor import PathMonitor
 from swarm_agent.pki.row_signatures import is_member, is_signed
 
 from .consumers import Consumers, Subscription, Update
@@ -103,6 +104,7 @@ class DataPlane:
         self._rows: dict[str, EndpointRow] = {}
         self.names = ContainerNames(state.node_id, self._rows, self._refresh)
         self.consumers = Consumers()
+        self.paths = PathMonitor(state.node_id, self._refresh)
         self._subscriptions: dict[str, Subscription] = {}  # of `parts`
 
     @property
@@ -153,7 +155,8 @@ class DataPlane:
         self.parts = Parts(gossip, network, dns)
         self._subscribe(KERNEL, network.update)
         self._subscribe(
-            "DNS", lambda new: dns.update(new.networks, new.own, new.endpoints, vips6=network.has_ipv6_vips)
+            "DNS",
+            lambda new: dns.update(new.networks, new.own, new.endpoints, new.unreached, vips6=network.has_ipv6_vips),
         )
         self._use_keys(gossip)  # they may have changed meanwhile
         gossip.on_change(self._refresh)
@@ -161,6 +164,7 @@ class DataPlane:
             gossip.publish(ENDPOINTS, row.task_id, encode_row(row))
         gossip.baseline()
         self._refresh()
+        self.paths.start(gossip, network.last_round, self._state.data_path)
         self._started.set()
         self._on_data_path()  # the WireGuard key is known now
         if seeds := self._seeds():
@@ -213,6 +217,7 @@ class DataPlane:
     async def stop(self, *, leave: bool) -> None:
         """Stop all parts. With `leave`, notify the cluster and remove the agent's network state from the kernel."""
         await end(self._starting, self._rescuing)
+        await self.paths.stop()
         parts, self.parts = self.parts, None
         self._started.clear()
         self.consumers.discard()
@@ -374,7 +379,7 @@ class DataPlane:
             members={one.host: f"node {one.id}" for one in members} | manager_addresses(self._welcome.managers),
             router=is_router(self._welcome.node),
         )
-        self.consumers.update(tables, partial(gossip.mark_applied, token))
+        self.consumers.update(self.paths.marked(tables), partial(gossip.mark_applied, token))
         self._publish_peer_rows(gossip, network.public_key)
 
     def _applied(self, generation: int) -> None:

@@ -14,7 +14,7 @@ import ipaddress
 import logging
 import socket
 import weakref
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -87,11 +87,12 @@ class DnsService:
         networks: Iterable[Network],
         own: Mapping[str, str],
         endpoints: Iterable[tuple[str, EndpointRow]],
+        unreached: Container[str] = (),
         *,
         vips6: bool = True,
     ) -> None:
         """Set new tables. `own`: network id → this host's address on it, "10.0.1.2/24". `vips6`: whether this host
-        balances IPv6 VIPs; must not change between calls."""
+        balances IPv6 VIPs; must not change between calls. `unreached`: as in `NetworkTables`."""
         networks, endpoints = list(networks), list(endpoints)
         self._internal = {network.id: network.spec.internal for network in networks}
         self._internal_rows = {
@@ -100,7 +101,7 @@ class DnsService:
             for address in row.addresses
             if self._internal.get(address.network_id)
         }
-        self._directory = build(networks, endpoints, self._directory, vips6=vips6)
+        self._directory = build(networks, endpoints, self._directory, vips6=vips6, unreached=unreached)
         zones = self._directory.zones
         self._responders = {
             visible: responder

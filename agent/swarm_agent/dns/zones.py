@@ -7,6 +7,9 @@ A zone is one network. Its names are in lower case and also resolve with the suf
     _PORT._PROTO.(any of the first two)   SRV of a named port
     PTR                       of VIPs and task addresses
 
+In dnsrr mode, SERVICE leaves out the tasks that this host does not reach, unless it reaches none. tasks.SERVICE keeps
+them: programs count their peers with it.
+
 The ingress network has no names, as in Swarm. On a network with IPv6 each name also has the matching IPv6 addresses.
 
 A service name resolves to its VIP as soon as the first task is about to start. The VIP refuses connections until a task
@@ -21,7 +24,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
@@ -33,7 +36,8 @@ from swarm_agent.netlink import ip_bytes
 
 SHORT_ID = 12  # length of a short container id
 Subnet = ipaddress.IPv4Network | ipaddress.IPv6Network
-Member = tuple[str, EndpointRow, AddressRow]  # a task on a network: its node's id, its row, and its address there
+# A task on a network: its node's id, its row, its address there, and whether this host reaches that.
+Member = tuple[str, EndpointRow, AddressRow, bool]
 
 
 class UnsignedName(NamedTuple):
@@ -111,6 +115,7 @@ def build(
     previous: Directory,
     *,
     vips6: bool = True,
+    unreached: Container[str] = (),
 ) -> Directory:
     """Build the directory. `vips6`: whether this host balances IPv6 VIPs; must be the same as for `previous`."""
     by_id = {network.id: network for network in networks if not network.spec.ingress}
@@ -121,7 +126,7 @@ def build(
     for owner, row in endpoints:
         here = [address for address in row.addresses if address.network_id in by_id]
         for address in here:
-            members[address.network_id][row.service_id].append((owner, row, address))
+            members[address.network_id][row.service_id].append((owner, row, address, address.ip not in unreached))
             if row.own_name or row.links:
                 askers[address.network_id, address.ip] = row
         if not row.service_id:
@@ -184,8 +189,9 @@ def _changed(zone: Zone, members: Mapping[str, list[Member]], vips6: bool) -> Zo
 def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6: bool) -> ZonePart:
     """The records that one service's tasks add to the zone named `network`. `dual` is set if the network has IPv6."""
     found: dict[Key, set[Record]] = defaultdict(set)
-    rows = with_stand_ins([row for _, row, _ in members])
-    for (owner, _, on_network), row in zip(members, rows, strict=True):
+    rows = with_stand_ins([row for _, row, _, _ in members])
+    reaches_some = any(row.active and is_reached for (*_, is_reached), row in zip(members, rows, strict=True))
+    for (owner, _, on_network, is_reached), row in zip(members, rows, strict=True):
         addresses = _packed(on_network.ip, dual)
         if not addresses:
             continue
@@ -201,8 +207,9 @@ def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6
         shared = tuple(name.lower() for name in (row.service_name, *on_network.aliases) if name)
         virtual = _packed(on_network.vip, dual if vips6 else None) if on_network.vip else ()
         active = addresses if row.active else ()
+        is_preferred = is_reached or not reaches_some
         for name in shared:  # these names exist even without addresses
-            found[key(name)].update(virtual or active)
+            found[key(name)].update(virtual or (active if is_preferred else ()))
             found[key(f"tasks.{name}")].update(active)
         if not row.active:
             continue
@@ -212,7 +219,8 @@ def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6
         for port in row.ports:
             for name in shared if port.name else ():
                 label = f"_{port.name}._{port.protocol}.".lower()
-                found[key(label + name)].add(ServiceRecord(through, port.target))
+                if virtual or is_preferred:
+                    found[key(label + name)].add(ServiceRecord(through, port.target))
                 found[key(f"{label}tasks.{name}")].add(ServiceRecord(direct, port.target))
     return ZonePart(members, {key: tuple(records) for key, records in found.items()})
 

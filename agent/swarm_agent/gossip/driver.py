@@ -205,6 +205,11 @@ class GossipNode:
             acks.end_wait(version.sequence)
         return acks.missing(version.sequence)
 
+    def has_applied(self, id: str, version: RowVersion) -> bool:
+        """Whether a live member has acknowledged this version of our rows."""
+        peer = self._context.members.get_live(id)
+        return peer is not None and self.core.acks.acked(peer) >= version.sequence
+
     def stats(self) -> dict[str, int]:
         """Monotonic counters and gauges by name, for metrics and diagnostics."""
         return self.core.stats()

@@ -16,6 +16,7 @@ from .objects import Fault, Node
 from .words import one_line
 
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
+LINK, DATA_PORT, LARGE_PACKETS = "link", "port", "mtu"  # of the paths between hosts
 CLOCK, REPORT = "clock", "report"  # the leader runs these two
 
 STALLED_AFTER = 180  # seconds without progress after which a task is a problem
@@ -75,6 +76,19 @@ MEANINGS = {
         "task {subject} makes no progress on {host}",
         "read `journalctl -u swarm-agent -u docker` on {host}",
         severity="warning",
+    ),
+    LINK: Meaning(
+        "{host} and {peer} have no link to each other",
+        "repair the route or the firewall between them, or drain one of them",
+    ),
+    DATA_PORT: Meaning(
+        "UDP port {subject} is closed between {host} and {peer}",
+        "open {subject}/udp between them, in the firewalls of the hosts and of their provider",
+    ),
+    LARGE_PACKETS: Meaning(
+        "large packets are lost between {host} and {peer}",
+        "repair the network between them, or lower the MTU of both hosts' interfaces to what it carries. "
+        "The playbook netcheck.yml measures that",
     ),
     CLOCK: Meaning(
         "the clock of {host} differs",

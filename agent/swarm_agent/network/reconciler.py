@@ -123,6 +123,10 @@ class NetworkReconciler:
         await self.wait_applied(self._generation, timeout)
         return self._used if self._used.networks or self.applied_generation else None
 
+    def last_round(self) -> tuple[NetworkTables, KernelState]:
+        """The tables of the last round, and the plan for them."""
+        return self._used, self._planned
+
     async def report(self) -> MeshReport:
         """The ports and VIPs that this host balances, as of the last round."""
         tables, state = self._used, self._planned
@@ -297,7 +301,8 @@ class NetworkReconciler:
         operations, kernel_failures, damaged = await asyncio.to_thread(
             self._kernel.apply, wanted, self._bridges.networks, None if self.failures else self._planned
         )
-        stale = stale_connections(self._used.endpoints, used.endpoints, duals_of(tables.networks), self._facts.node_id)
+        duals, avoided = duals_of(tables.networks), used.unreached - self._used.unreached
+        stale = stale_connections(self._used.endpoints, used.endpoints, duals, self._facts.node_id, avoided)
         stale_failures = await asyncio.to_thread(conntrack.drop, stale) if stale else []
         if unwanted := self._bridges.unwanted(wanted.networks):
             # A network stays until it has no containers, unless this host leaves its cluster.

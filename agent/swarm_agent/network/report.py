@@ -27,7 +27,7 @@ class Backend(msgspec.Struct, frozen=True):
     node_id: str
     host: str  # the node's underlay address; "" if unknown
     address: str  # "10.0.0.5:80"; no port for the backend of a VIP
-    state: str  # active: gets new connections; draining: keeps existing ones, or is not ready yet
+    state: str  # active: gets new connections; draining: keeps existing ones, or is not ready yet; or unreached
     here: bool  # True: local, reached through the bridge; False: reached through a tunnel
     connections: int | None = None  # connections that IPVS tracks; None without IPVS
 
@@ -105,6 +105,7 @@ class Reporter:
     def _backend(self, owned: OwnedRow, target: Target, marks: list[int]) -> Backend:
         (owner, row), (ip, port) = owned, target
         counts = [self.connections[mark, ip, port] for mark in marks if (mark, ip, port) in self.connections]
+        is_unreached = any(address.ip in self.tables.unreached for address in row.addresses)
         return Backend(
             task_id=row.task_id,
             service=row.service_name,
@@ -112,7 +113,7 @@ class Reporter:
             node_id=owner,
             host=self.tables.hosts.get(owner, ""),
             address=f"{ip}:{port}" if port else ip,
-            state="active" if row.active else "draining",
+            state="draining" if not row.active else "unreached" if is_unreached else "active",
             here=owner == self.node_id,
             connections=sum(counts) if counts else None,
         )

@@ -18,6 +18,7 @@ from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.model.backup_messages import BackupOrders
+from swarm_agent.model.checks import LINK
 from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.image_copies import ImageOrders
 from swarm_agent.model.route_messages import RouterNews, Routes
@@ -70,6 +71,7 @@ class Workload:
             shelf_protocol.GREETING: self.backups.shelves.serve,
         }
         self.data_plane: DataPlane = DataPlane(state, settings, on_data_path=news.description_changed, guests=guests)
+        self.checks.add(LINK, self.data_plane.paths.faults, confirm=1, clear=1)
         self.worker: Worker = Worker(
             engine=engine,
             node_id=state.node_id,

@@ -6,6 +6,7 @@ without its guard.
 
     the map's keys    NAME/PATH/  a route          name:NAME/  a name that has routes
                       auth:KEY/   a forward auth   health:/    the health address is to pass
+                      aside:/     it fails because other routers reach more tasks
     its values        BACKEND:SERVICE_ID:SERVICE_NAME:, and then "wait" while requests should wait for a task
 
 No request can use the keys with a colon, because its name ends at the first one.
@@ -76,7 +77,7 @@ class RouteBackends:
         entries = {f"{route.host}{route.path}/": value(route.target, own) for route, own in self._routes}
         entries |= {f"auth:{listener.key}/": value(listener, None) for listener in self._authorizers}
         entries |= {f"name:{route.host}/": "yes" for route, _ in self._routes if self.proxies}
-        entries |= {} if plan.leaving else {"health:/": "yes"}
+        entries |= {} if plan.leaving else {"aside:/" if plan.aside else "health:/": "yes"}
         return [f"{key} {entries[key]}" for key in sorted(entries, reverse=True)]
 
 

@@ -341,9 +341,11 @@ class Frame:
             f"if {{ path_reg '^{CHALLENGE_PATH.replace('.', '[.]')}[A-Za-z0-9_-]+$' }}"
         )
         stays = f"{{ str(health:/),map_beg({self.site.routes}) -m found }}"
+        aside = f"{{ str(aside:/),map_beg({self.site.routes}) -m found }}"
         return _section(
             "backend router from common",
             f"http-request return {page(200, 'The router is ready.')} if {{ path {HEALTH_PATH} }} {stays}",
+            f"http-request return {page(503, 'The router is cut off from tasks.')} if {{ path {HEALTH_PATH} }} {aside}",
             f"http-request return {page(503, 'The router is leaving.')} if {{ path {HEALTH_PATH} }}",
             *([challenge] if self.thumbprint else []),
             f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq] "

@@ -5,6 +5,8 @@ The agent reports what it sees, and adds what VRRP cannot know: whether this hos
 - While gossip reaches a majority of the managers, it renews a lease. keepalived prefers hosts that have one.
 - A host that is cut off hears no other router and takes the address too. It must, because the others may be dead. So
   a holder with a lease repeats its claim by ARP, and clients that reach both sides come back to it.
+- A router that has stepped aside for another one (standing.py) gives the address up, even if it does not hear that one.
+  Like the lease, this order expires, so a stopped agent does not keep the last router from holding the address.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.kernel import links
 
 from . import files
+from .standing import Stance
 
 SETTING = Path("/etc/swarm-agent/floating/address")
 RUN_FOLDER = Path("/run/swarm-address")  # it exists while the unit runs
@@ -42,22 +45,32 @@ class FloatingWatch:
     def __init__(self) -> None:
         self._claim_due = 0.0
 
-    def look(self, is_connected: bool | None, misses_hosts: bool) -> FloatingAddress | None:
+    def look(self, is_connected: bool | None, misses_hosts: bool, stance: Stance) -> FloatingAddress | None:
         """Renew lease and claim. Returns None if this host has no floating address. It blocks, and raises OSError."""
         if not (address := files.read(SETTING).strip()):
             return None
         if not RUN_FOLDER.exists():
             return FloatingAddress(address, FloatingState.STOPPED)
         if is_connected is not None:
-            with contextlib.suppress(FileNotFoundError):  # the unit has just stopped
-                (new := RUN_FOLDER / "lease.new").write_text(f"{int(time.time()) + LEASE if is_connected else 0}\n")
-                new.replace(RUN_FOLDER / "lease")
+            _renew("lease", is_connected)
+        if stance.yields_address:
+            _renew("aside", True)
+        else:
+            (RUN_FOLDER / "aside").unlink(missing_ok=True)
         with NetlinkSocket() as kernel:
             held = [one for one in links.addresses(kernel, socket.AF_INET) if one.floats]
-        if held and is_connected and (misses_hosts or time.monotonic() >= self._claim_due):
+        is_due = misses_hosts or stance.claims_address or time.monotonic() >= self._claim_due
+        if held and is_connected and is_due and not stance.yields_address:
             self._claim_due = time.monotonic() + CLAIM_EVERY
             _claim(socket.if_indextoname(held[0].link), held[0].address)
         return FloatingAddress(address, FloatingState.HOLDS if held else FloatingState.STANDBY)
+
+
+def _renew(name: str, is_valid: bool) -> None:
+    """Write the time until which keepalived's script heeds this file."""
+    with contextlib.suppress(FileNotFoundError):  # the unit has just stopped
+        (new := RUN_FOLDER / f"{name}.new").write_text(f"{int(time.time()) + LEASE if is_valid else 0}\n")
+        new.replace(RUN_FOLDER / name)
 
 
 def _claim(link: str, address: str) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import re
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -71,6 +71,11 @@ class Plan:
     own_proxies: tuple[OwnProxy, ...]  # those of this host
     leaving: bool  # load balancers should stop using this host
     shared_ports: SharedPorts
+    aside: bool = False  # load balancers should prefer other routers (standing.py)
+
+    def lost(self, unreached: Container[str]) -> list[str]:
+        """The keys of the listeners whose tasks all have one of these addresses."""
+        return [key for key, servers in self.servers.items() if servers and not _reached(servers, unreached)]
 
     def awaits(self, listener: TaskListener) -> bool:
         """Whether requests should wait for a task."""
@@ -88,8 +93,8 @@ def listener_of(proxy: OwnProxy) -> TaskListener:
     return TaskListener(proxy.service_id, proxy.service_name, f"_{proxy.published}", protocol=protocol)
 
 
-def plan(table: RouteTable, tables: NetworkTables, node: Node) -> Plan:
-    """The active tasks of each listener, for the router on `node`."""
+def plan(table: RouteTable, tables: NetworkTables, node: Node, *, aside: bool = False) -> Plan:
+    """The active tasks of each listener, for the router on `node`: those that it reaches, or else all."""
     rows: dict[str, list[tuple[str, EndpointRow]]] = {}
     for owner, row in tables.endpoints:
         if row.active and ID.fullmatch(row.task_id):
@@ -112,7 +117,14 @@ def plan(table: RouteTable, tables: NetworkTables, node: Node) -> Plan:
         servers[listener_of(proxy).key] = _ordered(found)
     leaving = node.spec.availability == "drain" or LEAVING in node.spec.labels
     problems = {key: text for key, text in problems.items() if not servers[key]}
-    return Plan(table, servers, problems, proxies, leaving, _shared_ports(table, servers))
+    shared_ports = _shared_ports(table, servers)  # of all tasks, so that a broken path causes no reload
+    if tables.unreached:
+        servers = {key: _reached(tasks, tables.unreached) or tasks for key, tasks in servers.items()}
+    return Plan(table, servers, problems, proxies, leaving, shared_ports, aside)
+
+
+def _reached(servers: Iterable[Server], unreached: Container[str]) -> tuple[Server, ...]:
+    return tuple(server for server in servers if server.address not in unreached)
 
 
 def _shared_ports(table: RouteTable, servers: Mapping[str, tuple[Server, ...]]) -> SharedPorts:

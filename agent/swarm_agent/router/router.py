@@ -24,16 +24,18 @@ from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.dataplane.consumers import Consumers, Subscription
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Node
-from swarm_agent.model.route_messages import FloatingAddress, RouterReport, RouteTable
+from swarm_agent.model.route_messages import FloatingAddress, FloatingState, RouterReport, RouteTable
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.paths.rows import RouterStanding
 
 from . import connections, syntax
 from .config import Site
 from .floating import FloatingWatch, has_majority
-from .plan import Plan, plan
+from .plan import Plan, Server, plan
 from .proxy import Proxy, ProxyError
 from .sealed import SealedFile
+from .standing import Comparison, Stance
 from .statistics import Traffic
 
 log = logging.getLogger(__name__)
@@ -42,12 +44,24 @@ PERIOD = 1.0  # seconds between checks of HAProxy
 FAILURES_PERIOD = 3.0  # seconds between readings of the tasks' errors
 KERNEL_TIMEOUT = 1.0  # seconds that a round waits for the kernel
 MANAGER_TIMEOUT = 5.0  # seconds after the start until the saved Welcome stands in for a manager's
+CUT_OFF = "the paths to the hosts of all its tasks are broken; `swarm status` names the hosts and the cause"
+
+
+class Paths(Protocol):
+    """The part of `PathMonitor` that the router uses."""
+
+    def cut_off(self, tables: NetworkTables) -> frozenset[str]: ...
+
+    def other_routers(self, own: RouterStanding | None) -> list[RouterStanding]: ...
 
 
 class Plane(Protocol):
     """The part of the data plane that the router uses."""
 
     consumers: Consumers
+
+    @property
+    def paths(self) -> Paths: ...
 
     def welcome(self, message: Welcome) -> None: ...
 
@@ -97,6 +111,9 @@ class Router:
         self._failures_due = 0.0
         self._plan: Plan | None = None
         self._port_tests = connections.PortTests()
+        self._comparison, self._stance = Comparison(), Stance()
+        self._lost: list[str] = []  # the keys of the listeners of which this host reaches no task
+        self._avoided: set[Server] = set()  # taken out behind a broken path; their connections are still open
         self._report = RouterReport()
         self._floating_watch = FloatingWatch()
         self._floating: FloatingAddress | None = None
@@ -184,6 +201,7 @@ class Router:
             except Exception:
                 log.exception("updating the router failed")
                 self._set_report("updating the router failed; see the agent's log")
+            self._compare()
             await is_set_within(self._wake, PERIOD if self.serves or self._dismissed else None)
 
     async def _round(self, table: RouteTable, generation: int) -> None:
@@ -200,14 +218,40 @@ class Router:
         except ProxyError as failure:
             error = str(failure)
         self._acknowledge(generation)
-        if before is not None and before is not wanted:
-            await _abort_dead(before, tables)
+        cut_off = self._plane.paths.cut_off(tables)
+        await self._abort_hopeless(before or wanted, wanted, tables, cut_off)
+        self._lost = wanted.lost(cut_off) if cut_off else []
         await self._seal(table, self._welcome)  # first, so that a reported table survives a restart
         await self._read_failures()
         await self._watch_floating(tables)
         self._set_report(error)
         if not any(task.get_name() == "router-ports" for task in self._tasks):
             spawn(self._tasks, self._port_tests.run(wanted.servers, self._proxy.failures.is_suspect), "router-ports")
+
+    async def _abort_hopeless(self, before: Plan, now: Plan, tables: NetworkTables, cut_off: frozenset[str]) -> None:
+        """Abort the connections to dead hosts, and to avoided tasks once their path is certainly broken."""
+        dead = []
+        if before is not now:
+            known = _servers(before) | self._avoided
+            dead = [one for one in known if one.node_id not in tables.hosts]
+            self._avoided = {one for one in known - _servers(now) if one.address in tables.unreached}
+        hopeless = {*dead, *(one for one in self._avoided if one.address in cut_off)}
+        if hopeless:
+            self._avoided -= hopeless
+            await asyncio.to_thread(connections.abort, hopeless)
+
+    def _compare(self) -> None:
+        """Tell the other routers what this one reaches, and step aside for a better one."""
+        own = None
+        if self._plan is not None and not self._plan.leaving and self._proxy.process is not None:
+            can_hold = self._floating is not None and self._floating.state is not FloatingState.STOPPED
+            services = {key.partition(".")[0] for key in self._lost}
+            own = RouterStanding(len(services), self._floating.address if self._floating and can_hold else "")
+        stance = self._comparison.stance(own, self._plane.paths.other_routers(own), time.monotonic())
+        if stance.aside != self._stance.aside:
+            log.warning("router: %s", "another router reaches more tasks" if stance.aside else "no longer aside")
+            self._wake.set()
+        self._stance = stance
 
     async def _read_failures(self) -> None:
         if time.monotonic() >= self._failures_due:
@@ -224,17 +268,19 @@ class Router:
         is_connected = has_majority([self._plane.liveness(manager.node_id) for manager in managers])
         misses_hosts = len(tables.hosts) < len(tables.members)
         try:
-            self._floating = await asyncio.to_thread(self._floating_watch.look, is_connected, misses_hosts)
+            look = self._floating_watch.look
+            self._floating = await asyncio.to_thread(look, is_connected, misses_hosts, self._stance)
         except OSError as error:
             _warn_once(f"cannot look after the floating address: {error}")
 
     def _planned(self, table: RouteTable, tables: NetworkTables) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
-        inputs = table, tables, self._welcome
-        if self._plan is None or any(new is not old for new, old in zip(inputs, self._inputs, strict=True)):
+        inputs, aside = (table, tables, self._welcome), self._stance.aside
+        has_news = any(new is not old for new, old in zip(inputs, self._inputs, strict=True))
+        if self._plan is None or has_news or aside != self._plan.aside:
             if table is not self._inputs[0]:
                 syntax.check(table)
-            new = plan(table, tables, self._welcome.node if self._welcome is not None else Node())
+            new = plan(table, tables, self._welcome.node if self._welcome is not None else Node(), aside=aside)
             self._inputs, self._plan = inputs, self._plan if new == self._plan else new
         return self._plan
 
@@ -258,6 +304,7 @@ class Router:
         servers, refused = self._plan.servers, self._proxy.certificates.refused
         problems = self._proxy.failures.problems(servers)
         problems |= {key: text for key, text in self._port_tests.problems.items() if servers.get(key)}
+        problems |= dict.fromkeys(self._lost, CUT_OFF)
         for route in self._plan.table.routes if refused else ():
             if route.host in refused:
                 problems[route.target.key] = f"HAProxy refuses the certificate for {route.host}: {refused[route.host]}"
@@ -290,6 +337,5 @@ def _warn_once(text: str) -> None:
     log.warning("%s", text)
 
 
-async def _abort_dead(before: Plan, tables: NetworkTables) -> None:
-    if dead := [one for servers in before.servers.values() for one in servers if one.node_id not in tables.hosts]:
-        await asyncio.to_thread(connections.abort, dead)
+def _servers(plan: Plan) -> set[Server]:
+    return {server for servers in plan.servers.values() for server in servers}

@@ -13,6 +13,8 @@ from swarm_agent.identity.state import SavedState
 from swarm_agent.model.objects import Node
 from swarm_agent.model.rows import ENDPOINTS, EndpointRow
 from swarm_agent.model.session import ManagerPeer, Welcome
+from swarm_agent.network.plan.state import KernelState
+from swarm_agent.network.plan.tables import NetworkTables
 from tests.unit.ports import free_port
 
 
@@ -26,6 +28,9 @@ class NoKernel:
     async def stop(self): ...
     def update(self, tables):
         return None
+
+    def last_round(self):
+        return NetworkTables(), KernelState()
 
 
 def welcome() -> Welcome:

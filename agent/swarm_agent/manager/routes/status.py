@@ -249,5 +249,7 @@ def sentences(view: Reader, obj: Service | Task | Node, now: int) -> list[str]:
     for route in facts.of_service(obj):
         cert = route.certificate
         valid = f", with a certificate from {cert.issuer} until {cert.not_after}" if cert.state == "valid" else ""
-        told += [f"https://{route.host}{route.path} is {route.state}{valid}", *route.problems, *route.warnings]
+        is_partial = route.state == "ready" and any(warning.startswith("router ") for warning in route.warnings)
+        state = "ready only on some routers" if is_partial else route.state
+        told += [f"https://{route.host}{route.path} is {state}{valid}", *route.problems, *route.warnings]
     return list(dict.fromkeys(told))

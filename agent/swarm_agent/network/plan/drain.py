@@ -7,7 +7,7 @@ Rows of dead hosts are dropped at once, and so are rows that the worker had alre
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 
 import msgspec
@@ -50,13 +50,18 @@ class Draining:
 
 
 def stale_connections(
-    before: Sequence[OwnedRow], after: Sequence[OwnedRow], duals: Mapping[str, DualStack], node_id: str
+    before: Sequence[OwnedRow],
+    after: Sequence[OwnedRow],
+    duals: Mapping[str, DualStack],
+    node_id: str,
+    avoided: Set[str] = frozenset(),
 ) -> list[Selection]:
     """Connection tracking entries to drop when the planned rows change.
 
     - An address that becomes inactive loses its UDP entries. A removed or reassigned address loses all entries.
     - On its own host (`node_id`), it also loses its closed TCP connections. Otherwise the engine deletes them when
       the container ends, and with them new connections to other tasks (see kernel.conntrack.deletion).
+    - An address that balancers begin to avoid (`avoided`) loses its UDP entries too.
     - A UDP port or VIP that gets its first task loses the entries created while it had none.
     - Such a VIP also loses the TCP entries that lead to no task. Each repeated SYN would follow them.
     - The same applies to the matching IPv6 addresses on the networks in `duals`.
@@ -65,7 +70,7 @@ def stale_connections(
     gone = {ip for ip, tasks in old.tasks.items() if ip not in new.tasks or new.tasks[ip] - tasks}
     selections: list[Selection] = [RepliesFrom(ip) for ip in sorted(gone)]
     stopping = sorted(old.active - new.active - gone)
-    selections += [RepliesFrom(ip, "udp") for ip in stopping]
+    selections += [RepliesFrom(ip, "udp") for ip in (*stopping, *sorted(new.active & avoided))]
     own = {address.ip for owner, row in after if owner == node_id for address in row.addresses}
     selections += [RepliesFrom(ip, "tcp", closed=True) for ip in stopping if ip in own]
     selections += [SentTo("udp", port) for port in sorted(new.udp_ports - old.udp_ports)]

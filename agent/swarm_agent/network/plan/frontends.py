@@ -10,7 +10,7 @@ only the packets and connections that it balances (names.PUBLISHED_BIT, VIP_BIT)
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from typing import Concatenate, NamedTuple, ParamSpec, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -125,6 +125,16 @@ def merged(services: Iterable[Mapping[K, Backends]]) -> dict[K, Backends]:
             if (other := found.setdefault(frontend, backends)) is not backends:
                 found[frontend] = Backends(other.active + backends.active, other.draining + backends.draining)
     return found
+
+
+def preferring_reached(frontends: dict[K, Backends], unreached: Collection[str]) -> dict[K, Backends]:
+    """Let the tasks at these addresses drain, at each frontend that has other active tasks."""
+    changed = {}
+    for frontend, backends in frontends.items() if unreached else ():
+        reached = [target for target in backends.active if target[0] not in unreached]
+        if 0 < len(reached) < len(backends.active):
+            changed[frontend] = Backends(reached, backends.active + backends.draining)
+    return frontends | changed if changed else frontends
 
 
 def task_ports(rows: Iterable[EndpointRow]) -> frozenset[TaskPort]:

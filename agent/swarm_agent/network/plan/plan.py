@@ -18,11 +18,12 @@ from swarm_agent.model.rows import PeerRow
 
 from . import iptables_balancer, ipvs_balancer, names
 from .encryption import LACKING, add_guards, add_wireguard
-from .frontends import merged
+from .frontends import merged, preferring_reached
 from .held_ports import add_exemptions
 from .ingress import add_separation
 from .ipv6 import add_ipv6, ipv6_vips
 from .plan_cache import MAC, ForwardingEntries, PlanCache, PlanContext, ServicePart
+from .probes import admit_probes
 from .routing import mark_rules
 from .rules import add_rules
 from .state import Bridge, EngineNetwork, KernelState, Vxlan
@@ -67,19 +68,20 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     add_rules(state, facts, others, {port for part in parts for port in part.task_ports}, sources)
     if encrypted:
         add_guards(state, facts)
-    _add_frontends(state, facts, parts, context, router=tables.router)
+    _add_frontends(state, facts, parts, context, tables)
+    admit_probes(state)
     on_ingress = {peer.gateway for _, peer in peers if peer.network_id == context.ingress_id}
     add_separation(state, facts, context.ingress_id, on_ingress, {task for part in parts for task in part.routed})
     return state
 
 
 def _add_frontends(
-    state: KernelState, facts: HostFacts, parts: list[ServicePart], context: PlanContext, *, router: bool
+    state: KernelState, facts: HostFacts, parts: list[ServicePart], context: PlanContext, tables: NetworkTables
 ) -> None:
     """Add the ports and VIPs, in a fixed order. For the same port, entries bound to addresses come first."""
-    ports = merged(part.ports for part in parts)
+    ports = preferring_reached(merged(part.ports for part in parts), tables.unreached)
     order = sorted(ports, key=lambda port: (port.protocol, port.number, not port.addresses, port.addresses))
-    vips = dict(sorted(merged(part.vips for part in parts).items()))
+    vips = preferring_reached(dict(sorted(merged(part.vips for part in parts).items())), tables.unreached)
     vips6 = {} if facts.lacking.vips else ipv6_vips(vips, context.duals)
     add_ipv6(state, vips6, facts.lacking)
     ports = {port: ports[port] for port in order}
@@ -87,7 +89,7 @@ def _add_frontends(
         ipvs_balancer.add_frontends(state, ports, vips, firewalld=facts.firewalld)
     else:
         iptables_balancer.add_frontends(state, ports, vips)
-    add_exemptions(state, facts, order, router=router)
+    add_exemptions(state, facts, order, router=tables.router)
     # The tunnel answers ARP for a VIP with the MAC of this host's bridge, so no link needs the VIP as an address.
     for network_id, ip in (*vips, *vips6):
         state.neighbours[names.vxlan_name(network_id), ip] = state.bridges[state.networks[network_id].bridge].mac

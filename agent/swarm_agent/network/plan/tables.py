@@ -32,6 +32,7 @@ class NetworkTables:
     peers      (owner's node id, row) of every visible peer row
     members    address → name of each host that this one must reach, also of those that seem dead
     router     whether this host is a router, whose ports no published port may take
+    unreached  addresses of the tasks behind a broken path; balancers use them only if they have no others
     """
 
     networks: Sequence[Network] = ()
@@ -41,6 +42,7 @@ class NetworkTables:
     peers: Sequence[tuple[str, PeerRow]] = ()
     members: Mapping[str, str] = field(default_factory=dict)
     router: bool = False
+    unreached: frozenset[str] = frozenset()
 
     @property
     def ingress_id(self) -> str:

@@ -72,6 +72,8 @@ ask() {
 }
 # The ports may belong to another program while this host is no router.
 [[ -e /run/swarm-router/slots.json ]] || exit 1
+# The agent has found that another router reaches more tasks.
+[[ -e aside ]] && read -r aside <aside && (( aside > EPOCHSECONDS )) && exit 1
 # With the setting proxy_protocol, the loopback address may count as a load balancer.
 ask '' || ask 'PROXY UNKNOWN\r\n' || exit 1
 read -r lease <lease

@@ -1,0 +1,44 @@
+"""When a router steps aside for another one."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from swarm_agent.paths.rows import RouterStanding
+from swarm_agent.router.standing import PATIENCE, Comparison, Stance
+
+ADDRESS = "192.0.2.10"
+
+
+def settled(own, *others):
+    comparison = Comparison()
+    comparison.stance(own, others, 0)
+    return comparison.stance(own, others, PATIENCE)
+
+
+def test_it_gives_way_to_a_router_that_reaches_more_and_that_one_claims_the_address():
+    worse, better = RouterStanding(1, ADDRESS), RouterStanding(0, ADDRESS)
+    assert settled(worse, better) == Stance(aside=True, yields_address=True)
+    assert settled(better, worse) == Stance(claims_address=True)
+
+
+def test_it_keeps_an_address_that_no_better_router_can_hold():
+    assert settled(RouterStanding(1, ADDRESS), RouterStanding(0), RouterStanding(1, ADDRESS)) == Stance(aside=True)
+
+
+def test_a_service_that_no_router_reaches_changes_nothing():
+    assert settled(RouterStanding(1, ADDRESS), RouterStanding(1, ADDRESS)) == Stance()
+    assert settled(RouterStanding(3, ADDRESS)) == Stance()
+
+
+def test_it_waits_for_the_others_to_notice_and_returns_at_once():
+    comparison, own = Comparison(), RouterStanding(1)
+    steps = [(0, 0), (PATIENCE - 1, 1), (PATIENCE, 0), (2 * PATIENCE, 0), (2 * PATIENCE + 1, 1)]
+    aside = [comparison.stance(own, [RouterStanding(lost)], now).aside for now, lost in steps]
+    assert aside == [False, False, False, True, False]
+
+
+@given(st.lists(st.builds(RouterStanding, st.integers(0, 3), st.sampled_from(["", "a", "b"])), min_size=1))
+def test_one_router_always_stays_and_each_address_keeps_a_holder(routers):
+    stances = [(own, settled(own, *routers[:place], *routers[place + 1 :])) for place, own in enumerate(routers)]
+    assert not all(stance.aside for _, stance in stances)
+    assert {own.floating for own, stance in stances if not stance.yields_address} == {own.floating for own in routers}

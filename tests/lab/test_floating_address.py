@@ -137,7 +137,7 @@ def test_clients_do_not_stay_with_a_standby_that_is_cut_off(lab, holder, trust):
 
 
 def problems(manager):
-    return json.loads(manager.exec("swarmctl status --json").out)["problems"]
+    return json.loads(manager.exec("swarmctl status --json").out)["Problems"] or []
 
 
 def health(host):

@@ -70,10 +70,8 @@ agent_unit: |
   LockPersonality=yes
   MemoryDenyWriteExecute=yes
   RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
-  {% if agent_router_address | default(swarm_router_address) %}
-  # A router announces its floating address by ARP.
+  # ARP tests the paths to other hosts, and announces a router's floating address.
   RestrictAddressFamilies=AF_PACKET
-  {% endif %}
   # `restic unlock` runs in a pid namespace, where it can signal no other process.
   RestrictNamespaces=net pid
   RestrictRealtime=yes

@@ -159,6 +159,8 @@ class JobRun:
             if all(any(it.job == self.order.id for it in found) for found in listed):
                 return [await self._store(part, restic, None, work) for part, restic in parts]
             snapshots = await self._capture(work, turn)
+            for (part, _), found in zip(parts, listed, strict=True):
+                snapshots[part.name] = replace(snapshots[part.name], number=_next_number(part, found))
             await turn.take()
             return [await self._store(part, restic, snapshots[part.name], work) for part, restic in parts]
 
@@ -264,6 +266,13 @@ class JobRun:
 
 def _place(work: Path, part: Part) -> Path:
     return work / "volumes" / part.name
+
+
+def _next_number(part: Part, found: list[Snapshot]) -> int:
+    """A restored cluster knows fewer backups than its repository has. A backup without a number would sort before
+    all that have one, so a repository that has numbers keeps them at every level."""
+    last = max((it.number for it in found), default=0)
+    return max(part.job.number, last + 1 if last else 0)
 
 
 async def _listed(part: Part, found: list[Snapshot]) -> PartResult:

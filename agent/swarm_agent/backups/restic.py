@@ -19,10 +19,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from swarm_agent.model.backups import Snapshot
+from swarm_agent.model.backups import Snapshot, newest_first
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.volumes import programs
 
+from . import retention
 from .errors import BackupError
 from .repository import Repository
 
@@ -33,6 +34,7 @@ OPEN_SECONDS = 120.0
 
 STOP_SECONDS = 10.0  # for restic to remove its lock
 INCOMPLETE = 3  # exit code: it wrote a snapshot but could not read some files
+MAX_EXPIRED = 10_000  # backups that one call removes; their ids must fit on a command line
 MAX_ERROR = 4096  # bytes of its error output that are kept
 
 STALL_SECONDS, STALL_BYTES = 1800.0, 1 << 20
@@ -79,14 +81,14 @@ class Restic:
     async def snapshots(self) -> list[Snapshot]:
         """The cluster's backups, newest first. Raises NoRepository."""
         listed = json.loads(await self._run("snapshots", "--no-lock", "--json", seconds=OPEN_SECONDS)) or []
-        found = [snapshot for snapshot in map(_snapshot, listed) if snapshot is not None]
-        return sorted(found, key=lambda snapshot: snapshot.time, reverse=True)
+        return newest_first(snapshot for snapshot in map(_snapshot, listed) if snapshot is not None)
 
     async def backup(self, folder: Path, name: str, snapshot: Snapshot) -> None:
         """Store `data` or `dump` of the folder, with the time and tags of `snapshot`. `name` is the volume's."""
         await self._unlock()
         when = f"{datetime.datetime.fromisoformat(snapshot.time):%Y-%m-%d %H:%M:%S}"
         tags = f"series={snapshot.series},generation={snapshot.generation},job={snapshot.job},size={snapshot.size}"
+        tags += f",number={snapshot.number}" if snapshot.number else ""
         entry = DUMP if snapshot.dump else DATA
         options = ["--quiet", "--force", f"--host={name}", "--time", when, "--tag", f"kind={entry},{tags}"]
         try:
@@ -98,8 +100,8 @@ class Restic:
 
     async def expire(self, series: str, keep: Mapping[str, int]) -> None:
         """Delete the backups of this series that no rule keeps."""
-        rules = [f"--keep-{period}={count}" for period, count in keep.items()]
-        await self._run("forget", "--quiet", "--prune", "--tag", f"series={series}", "--group-by", "", *rules)
+        if old := retention.expired((it for it in await self.snapshots() if it.series == series), keep):
+            await self._run("forget", "--quiet", "--prune", *(it.id for it in old[-MAX_EXPIRED:]))
 
     async def check(self) -> None:
         """Make sure that no file is missing. A backup would not store again what the index claims to have."""
@@ -254,6 +256,7 @@ def _snapshot(listed: Mapping[str, Any]) -> Snapshot | None:
             series=tags["series"],
             generation=int(tags["generation"]),
             job=tags["job"],
+            number=int(tags.get("number", 0)),
         )
     except (KeyError, ValueError):
         return None

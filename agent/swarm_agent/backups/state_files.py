@@ -77,7 +77,7 @@ def _location(source: str, scratch: Path) -> str:
 
 
 def _newest(found: list[Snapshot], wanted: str, errors: list[str]) -> Snapshot:
-    by_cluster = {it.series: it for it in sorted(found, key=lambda it: it.time)}
+    by_cluster = {it.series: it for it in sorted(found, key=lambda it: it.order)}
     if not by_cluster:
         raise BackupError("; ".join([f"found no state backup {wanted}".strip(), *errors]))
     if len(by_cluster) > 1:

@@ -6,6 +6,7 @@ All work is a `Job`: the leader stores it, sends it to one host until that host 
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from typing import ClassVar
 
 from .base import Object, always
@@ -49,6 +50,16 @@ class Snapshot(Object, frozen=True):
     job: str = ""  # equal for volumes that were saved during one pause
     # The host whose own disk has it; "" if none does. None: not known. From level 4 on, and only for a folder.
     hostname: str | None = None
+    number: int = 0  # above those of all earlier backups in the repository; 0 below level 5
+
+    @property
+    def order(self) -> tuple[int, str]:
+        """A newer backup sorts later. A clock can be wrong, so it decides only among those without a number."""
+        return self.number, self.time
+
+
+def newest_first(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
+    return sorted(snapshots, key=lambda snapshot: snapshot.order, reverse=True)
 
 
 class JobAction(enum.StrEnum):
@@ -68,6 +79,7 @@ class Job(Object, frozen=True):
     generation: int = 0  # of the volume that it reads or replaces; the job ends if that changes
     step: str = ""  # what the host does now, for display
     may_create: bool = False  # the repository may be missing; a backup then creates it
+    number: int = 0  # the least `Snapshot.number` of a backup; 0: it gets none
     container_id: str = ""  # where a backup's command runs
     snapshot: Snapshot | None = None  # what a restore reads
     to: str = ""  # the new volume that a restore creates; "" replaces this one's data

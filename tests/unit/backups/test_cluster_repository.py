@@ -329,3 +329,15 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     with pytest.raises(BackupError, match="several clusters"):
         await fetch()
     assert await fetch(first.id[:8]) == (first, [f"{packs[0]}: File is not a zip file"])
+
+
+async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(cluster, bench, monkeypatch):
+    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
+    with monkeypatch.context() as wrong:
+        wrong.setattr("swarm_agent.model.times.now", lambda: "2099-01-01T00:00:00.000000000Z")
+        ahead = await cluster.back_up("ahead")
+    second = await cluster.back_up("two")
+    assert ahead.time > second.time
+    assert_safe(cluster, second)
+    third = await cluster.back_up("three")
+    assert [it.id for it in bench.state().snapshots] == [third.id, second.id]

@@ -1,6 +1,7 @@
 """The calls of restic, with the versions of Debian 12 and 13, on a folder and on S3."""
 
 import asyncio
+import json
 import os
 import signal
 import subprocess
@@ -14,6 +15,7 @@ from swarm_agent.backups import restic as restic_module
 from swarm_agent.backups.download import download
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.restic import NoRepository, Restic
+from swarm_agent.backups.retention import expired
 from swarm_agent.model.backup_messages import Access
 from swarm_agent.model.backups import Snapshot
 from swarm_agent.model.levels import V0_5
@@ -201,3 +203,14 @@ def test_a_state_backup_that_a_released_worker_kept_opens(name, tmp_path):
     state_files.fetch([str(tmp_path / "packed")], release.secret, b"", "", tmp_path / "state")
     view = state_backup.load(tmp_path / "state", release.secret).view
     assert ("cluster", view.cluster().id) in release.objects
+
+
+async def test_retention_keeps_what_restic_would_keep(restic, version, tmp_path):
+    days = ("2028-12-31T23", "2029-12-30T03", "2029-12-31T03", "2030-01-01T03", "2030-01-01T04", "2030-01-07T04")
+    for day in days:
+        await restic.backup(tmp_path, "volume", replace(snapshot(1), time=f"{day}:00:00.000000000Z"))
+    listed = await restic.snapshots()
+    for keep in ({"last": 1, "weekly": 3}, {"hourly": 3}, {"daily": 2, "monthly": 2}, {"yearly": 3}, {"daily": 9}):
+        rules = [f"--keep-{period}={count}" for period, count in keep.items()]
+        [group] = json.loads(await restic._run("forget", "--dry-run", "--json", "--group-by", "", *rules))
+        assert {it.id for it in expired(listed, keep)} == {it["id"] for it in group["remove"] or ()}, keep

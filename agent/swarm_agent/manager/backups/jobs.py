@@ -7,6 +7,7 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.manager.volumes import records, starts
 from swarm_agent.model.backup_api import BUSY, START_WITHIN, STARTING, Outlook, Started
@@ -14,6 +15,7 @@ from swarm_agent.model.backup_labels import PASSWORD, REPOSITORY
 from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction, JobOutcome, Snapshot
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volumes import Volume, VolumeState
@@ -72,6 +74,9 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
         plans.access(tx, state.plan, volume.name)
     except ValueError as error:
         raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
+    if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
+        # The host cannot list the backups that stayed on a former owner's disk.
+        job = replace(job, number=1 + max((it.number for it in state.snapshots), default=0))
     job = keepers.with_peers(tx, state, volume, job)
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
 
@@ -182,4 +187,4 @@ def newest(state: BackupState, hostname: str = "") -> Snapshot | None:
     the generation that it became."""
     listed = [state.last if state.last is not None and it.id == state.last.id else it for it in state.snapshots]
     own = [it for it in listed if it.series == state.series and not (hostname and places.is_elsewhere(it, hostname))]
-    return max(own, key=lambda it: (it.generation, it.time), default=None)
+    return max(own, key=lambda it: (it.generation, it.order), default=None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.model.backups import MAX_LISTED, BackupState, Snapshot
+from swarm_agent.model.backups import MAX_LISTED, BackupState, Snapshot, newest_first
 
 
 def is_elsewhere(snapshot: Snapshot, hostname: str) -> bool:
@@ -29,7 +29,7 @@ def merged(known: list[Snapshot], listed: list[Snapshot], hostname: str, place: 
     shared = {it.id for it in known if it.hostname not in (None, hostname)}
     found = {it.id: it for it in known if is_elsewhere(it, hostname)}
     found |= {it.id: replace(it, hostname="" if it.id in shared else place) for it in listed}
-    return sorted(found.values(), key=lambda it: it.time, reverse=True)[:MAX_LISTED]
+    return newest_first(found.values())[:MAX_LISTED]
 
 
 def warning(state: BackupState, owner: str) -> str:

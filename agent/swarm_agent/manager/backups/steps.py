@@ -23,7 +23,7 @@ from swarm_agent.model.backups import (
     Snapshot,
 )
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.levels import V0_6
+from swarm_agent.model.levels import V0_6, V0_7
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volumes import Volume, VolumeState
@@ -125,10 +125,10 @@ def _finished(
     if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity):
         state = replace(state, identity=result.identity)
     if result.snapshots is not None:
-        listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(it))]
+        listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(tx, it))]
         state = _with_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
     if job.action is JobAction.BACKUP:
-        written = _checked(result.snapshot) if result.snapshot is not None else None
+        written = _checked(tx, result.snapshot) if result.snapshot is not None else None
         written = _placed(state, written)
         state = jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
         is_alone = state.plan.repository == CLUSTER and not result.keeper and len(tx.all(Node)) > 1
@@ -182,13 +182,14 @@ def _text(text: str) -> str:
     return "".join(letter if letter.isprintable() else " " for letter in text[:MAX_TEXT])
 
 
-def _checked(snapshot: Snapshot) -> Snapshot | None:
+def _checked(view: Reader, snapshot: Snapshot) -> Snapshot | None:
     """A host's snapshot as it may be stored, or None."""
-    numbers = all(0 <= number < 2**62 for number in (snapshot.size, snapshot.generation))
+    numbers = all(0 <= number < 2**62 for number in (snapshot.size, snapshot.generation, snapshot.number))
     if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
         return None
+    number = snapshot.number if levels.current(view) >= V0_7 else 0
     try:
-        return replace(snapshot, hostname=None, time=rfc3339(parse_rfc3339(snapshot.time)))
+        return replace(snapshot, hostname=None, number=number, time=rfc3339(parse_rfc3339(snapshot.time)))
     except (ValueError, OverflowError, OSError):
         return None
 

@@ -60,6 +60,15 @@ async def test_a_local_certificate_is_renewed_in_time_and_on_request(cluster):
     await cluster.new_certificate("a.test", second)
 
 
+async def test_a_local_certificate_from_a_clock_that_was_ahead_is_replaced(cluster):
+    cluster.jump_to(cluster.now() + 2 * DAY)
+    await cluster.service("shop", host="a.test")
+    early = await cluster.new_certificate("a.test")
+    cluster.jump_to(cluster.now() - 2 * DAY)
+    await cluster.new_certificate("a.test", early)
+    assert cluster.record("a.test").not_before <= cluster.now()
+
+
 async def test_without_the_local_ca_reserved_names_go_to_the_directory(cluster):
     await cluster.set({"local_ca": "off"})
     await cluster.service("shop", host="a.internal")

@@ -252,7 +252,8 @@ def _is_unsettled(view: Reader, name: str, source: Provenance | None, now: int) 
     record = record or Certificate(id=name)
     if source is Provenance.SECRET:
         return _from_secrets(view, record) != record
-    return source is Provenance.LOCAL and (record.issued_by != Provenance.LOCAL or record.renew_at <= now)
+    is_good = record.not_before <= now < record.renew_at  # a clock that was ahead has made one that is not valid yet
+    return source is Provenance.LOCAL and (record.issued_by != Provenance.LOCAL or not is_good)
 
 
 def _from_secrets(view: Reader, record: Certificate) -> Certificate:

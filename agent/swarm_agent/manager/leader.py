@@ -19,6 +19,7 @@ from swarm_agent.store.store import Store
 from .allocator.core import Allocator
 from .backups import orders as backup_orders
 from .backups.loop import BackupLoop
+from .clock_repair import ClockRepair
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
 from .feeds import Feed
@@ -54,7 +55,7 @@ class Leader:
 
     `rng`: id source (`random.SystemRandom()`). `clock`: wall clock in ns since the epoch. `liveness(node_id)`: gossip's
     verdict (True alive, False dead, None unknown). `raft`: None for a store without it.
-    `dispatcher` serves node sessions.
+    `restart` asks the manager to replace this object with a new one. `dispatcher` serves node sessions.
     """
 
     def __init__(
@@ -67,11 +68,13 @@ class Leader:
         gossip_port: int = DEFAULT_GOSSIP_PORT,
         raft: RaftNode | None = None,
         keys_settled: KeysSettled = lambda keys, nodes: False,
+        restart: Callable[[], None] = lambda: None,
     ) -> None:
         self._store, self._raft = store, raft
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port, feeds=FEEDS)
-        # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
+        # Tasks pass through the loops in this order. Only the first must start before the others.
         self._loops: list[BackgroundLoop | Orchestrator] = [
+            ClockRepair(store, clock=clock, restart=restart),
             Orchestrator(store, clock=clock, rng=rng, is_connected=self.dispatcher.is_connected),
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),

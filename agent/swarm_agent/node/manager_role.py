@@ -94,6 +94,7 @@ class ManagerRole:
         )
         self._raft: RaftNode | None = None
         self._leader: Leader | None = None
+        self._wants_new_loops = False
         self._leadership = asyncio.Event()  # set when this manager may have to start or stop leading
         self._server = ManagementServer(self)
         self.streams, self.images = self._server.streams, self._server.images
@@ -231,6 +232,9 @@ class ManagerRole:
     async def _follow_leadership(self, raft: RaftNode) -> None:
         while True:
             try:
+                if self._wants_new_loops:
+                    self._wants_new_loops = False
+                    await self._stop_leading()
                 # A new cluster has no objects until its first transaction, so the control loops must wait.
                 if raft.is_leader and self._leader is None and self.cluster is not None:
                     await self._start_leading(raft)
@@ -251,10 +255,15 @@ class ManagerRole:
             liveness=self.liveness,
             keys_settled=self.keys_settled,
             gossip_port=self.gossip_port,
+            restart=self._restart_loops,
         )
         await leader.start()
         self._leader = leader
         log.info("this manager is now the leader (raft member %d)", self.state.raft_id)
+
+    def _restart_loops(self) -> None:
+        self._wants_new_loops = True
+        self._leadership.set()
 
     async def _stop_leading(self) -> None:
         leader, self._leader = self._leader, None

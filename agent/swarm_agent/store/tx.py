@@ -120,6 +120,12 @@ class Tx(Reader):
             raise OutOfSequence
         return self._put(kind, obj, old)
 
+    def redate(self, obj: T) -> None:
+        """Like `update`, but store the object's own `created_at` and `updated_at`."""
+        new: Any = self.update(obj)
+        given: Any = obj
+        self._write(type(obj), obj.id, replace(new, created_at=given.created_at, updated_at=given.updated_at))
+
     def delete(self, kind: Kind, id_: str) -> None:
         """Remove an object. Raises NotFound."""
         if self.get(kind, id_) is None:

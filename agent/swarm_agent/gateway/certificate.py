@@ -35,14 +35,15 @@ def context(cert: Path, key: Path) -> ssl.SSLContext:
 def files() -> tuple[Path, Path]:
     """The operator's certificate and key on this host, or else generated ones. Raises OSError.
 
-    Generated files are replaced when the certificate expires soon.
+    Generated files are replaced when the certificate expires soon, or is not valid yet.
     """
     if all(file.exists() for file in OPERATORS):
         return OPERATORS
     folder = Path(os.environ.get("STATE_DIRECTORY", "/var/lib/swarm-agent/page"))  # systemd sets this variable
     cert, key = folder / "page.crt", folder / "page.key"
     now = datetime.datetime.now(datetime.UTC)
-    if not cert.exists() or x509.load_pem_x509_certificate(cert.read_bytes()).not_valid_after_utc < now + RENEW:
+    old = x509.load_pem_x509_certificate(cert.read_bytes()) if cert.exists() else None
+    if old is None or not old.not_valid_before_utc <= now <= old.not_valid_after_utc - RENEW:
         _generate(cert, key, now)
     return cert, key
 

@@ -74,7 +74,7 @@ class ClusterTokens:
         """Fetch the tokens unless they were fetched after `since`. One request runs at a time, however many clients
         try to sign in. While the managers are unavailable, the last known tokens stay valid."""
         async with self._asking:
-            if self._at > since:
+            if since < self._at <= self._clock():  # a later time is from before the clock was set back
                 return
             asked_at = self._clock()
             status, body = await self._ask()

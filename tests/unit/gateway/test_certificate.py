@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import datetime
 import socket
 from pathlib import Path
 
 import pytest
 
 from swarm_agent.gateway import certificate
-from swarm_agent.pki.authority import has_name, is_key_of
+from swarm_agent.pki.authority import has_name, is_key_of, validity
 
 
 def test_a_generated_certificate_is_kept_until_it_expires_soon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,3 +22,11 @@ def test_a_generated_certificate_is_kept_until_it_expires_soon(tmp_path: Path, m
     assert certificate.fingerprint(certificate.files()[0]) == first
     monkeypatch.setattr(certificate, "RENEW", certificate.LIFE * 2)
     assert certificate.fingerprint(certificate.files()[0]) != first
+
+
+def test_a_certificate_that_is_not_valid_yet_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
+    monkeypatch.setattr(certificate, "OPERATORS", (tmp_path / "absent.crt", tmp_path / "absent.key"))
+    now = datetime.datetime.now(datetime.UTC)
+    certificate._generate(tmp_path / "page.crt", tmp_path / "page.key", now + datetime.timedelta(days=2))
+    assert validity(certificate.files()[0].read_text())[0] < now

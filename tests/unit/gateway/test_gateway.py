@@ -213,3 +213,16 @@ async def test_a_token_expires_at_its_exact_time(expires: str) -> None:
 
     assert await ClusterTokens(ask, clock=lambda: 100.1).who("secret") is not None
     assert await ClusterTokens(ask, clock=lambda: 100.3).who("secret") is None
+
+
+async def test_a_revoked_token_ends_although_the_clock_was_set_back() -> None:
+    now, valid = [200_000.0], [{"Name": "anna", "Role": "view", "Hash": hashlib.sha256(b"secret").hexdigest()}]
+
+    async def ask() -> tuple[int, bytes]:
+        return 200, json.dumps(valid).encode()
+
+    tokens = ClusterTokens(ask, clock=lambda: now[0])
+    assert await tokens.who("secret") is not None
+    valid.clear()
+    now[0] -= 2 * 86400
+    assert await tokens.who("secret") is None

@@ -73,6 +73,7 @@ OTHERS = {
         Row("swarm.http.send_proxy", "`true`: your own proxy gets the PROXY protocol on port 443", "routes", "`false`"),
     ],
     CLUSTER: [
+        Row("swarm.encryption", "`on`: all traffic between hosts is encrypted", "encryption", "off"),
         Row("swarm.images", "`off`: hosts give each other no images", "registries", "on"),
         Row("swarm.rebalance", "`auto`: tasks move for balance without a command", "services", "off"),
         Row("swarm.volumes", "the default for the label of services", "volumes"),

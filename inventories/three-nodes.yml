@@ -32,6 +32,7 @@ all:
     # swarm_cluster_settings: {}
     # swarm_cluster_address_pools: []
     # swarm_cluster_subnet_size: 24
+    # swarm_cluster_encryption: "auto"
     # swarm_cluster_wait_timeout: 180
     # swarm_preflight_accept: []
     # end

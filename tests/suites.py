@@ -41,6 +41,7 @@ ROWS = (
     # The main journeys.
     ("tests/lab/test_story.py", "test"),  # `swarm deploy` over ssh, HTTPS, a move, a restore, a lost host or leader
     ("tests/compat/test_tutorial.py", "test"),  # the docker CLI
+    ("tests/lab/test_encrypted_traffic.py", "test"),  # no clear text between hosts
     ("tests/lab/test_acme.py", "test"),
     ("tests/lab/test_backups.py::test_a_busy_database_is_recovered_from_s3_after_its_host_is_lost", "test"),
     ("tests/compat/test_beyond.py::test_a_waiting_task_is_explained_node_by_node", "test"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,14 +12,12 @@ from scapy.layers.l2 import Ether
 from scapy.layers.vxlan import VXLAN
 
 from swarm_agent.model.addresses import mac_of
-from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.names import WIREGUARD_LINK
-from tests.support.network_bed import Bed, Container, Host
+from tests.support.network_bed import Bed, Container, Host, lacks_wireguard
 from tests.support.waiting import PATIENCE, eventually
 from tests.support.wire import Frame, Wire
 
-LACKING = wireguard.available() if os.geteuid() == 0 else "network namespaces need root"
-pytestmark = [pytest.mark.skipif(bool(LACKING), reason=LACKING), pytest.mark.timeout(180 * PATIENCE)]
+pytestmark = pytest.mark.timeout(240 * PATIENCE)
 SECRET = b"the quick brown fox jumps over"
 WIREGUARD_PORT, VXLAN_PORT = 4790, 4788
 REKEY = 120  # seconds until WireGuard rekeys; fixed by its protocol
@@ -28,6 +25,8 @@ REKEY = 120  # seconds until WireGuard rekeys; fixed by its protocol
 
 @pytest.fixture(scope="module")
 def made() -> Iterator[Bed]:
+    if reason := lacks_wireguard():
+        pytest.skip(reason)
     with Bed(encrypted=["net1", "dual"]) as bed:
         yield bed
 

@@ -341,6 +341,7 @@ async def test_after_a_boot_the_router_starts_from_its_sealed_files(rig, monkeyp
     monkeypatch.setattr(router, "MANAGER_TIMEOUT", 0.01)
     welcome = welcome_of(Node())
     rig.router.welcome(welcome)
+    rig.plane.private_key = b"of WireGuard"
     rig.node_key = "a renewed key"
     for _ in range(2):  # the second round begins when the first has saved everything
         await rig.publish()
@@ -348,7 +349,7 @@ async def test_after_a_boot_the_router_starts_from_its_sealed_files(rig, monkeyp
     await rig.stop_haproxy()
     shutil.rmtree(rig.site.folder)
     on_disk = b"".join(path.read_bytes() for path in (rig.folder / "state").iterdir())
-    assert on_disk.count(b"BEGIN LOCKED") == on_disk.count(b"BEGIN") == 2
+    assert on_disk.count(b"BEGIN LOCKED") == on_disk.count(b"BEGIN") == 3
     assert b"gossip-key" not in on_disk
 
     rig.plane = Plane()
@@ -356,6 +357,7 @@ async def test_after_a_boot_the_router_starts_from_its_sealed_files(rig, monkeyp
     await rig.start_agent()
     await rig.start_haproxy()
     assert await until(lambda: rig.plane.welcomes) == [welcome]
+    assert rig.plane.private_key == b"of WireGuard"
     await asyncio.sleep(1)
     with pytest.raises(ConnectionRefusedError):  # it could reach no task yet
         await rig.presented("shop.test")

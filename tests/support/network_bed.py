@@ -23,10 +23,12 @@ import msgspec
 
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.dualstack import DualStack
+from swarm_agent.model.encryption_stages import EncryptionStage, HostEncryption
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import AddressRow, EndpointRow, PeerRow, PortRow
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
-from swarm_agent.network.plan.names import bridge_name
+from swarm_agent.network.kernel import wireguard
+from swarm_agent.network.plan.names import WIREGUARD_LINK, bridge_name
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, own_peer_rows
 from tests.support.waiting import PATIENCE
 
@@ -34,6 +36,9 @@ HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
 PREVIOUS, OLD_HOST = "9ae54e9f", "tests/lab/network_host.py"  # the commit of release 0.4, and its network_host.py
 SAMPLE = 60  # this many random choices miss one of three tasks less than once in a billion runs
+
+OWN_SOCKETS = 'mkdir -p /run/wireguard; mount --bind "$0" /run/wireguard; exec "$@"'
+"""Gives a host its own folder for the socket of wireguard-go. `ip netns exec` keeps the mount from other processes."""
 
 SERVER = """
 import socket, sys, threading
@@ -126,6 +131,16 @@ def run(command: str, check: bool = True, timeout: float = 60) -> str:
     return result.stdout
 
 
+def lacks_wireguard() -> str:
+    """Why hosts cannot encrypt here, or "". Installs wireguard-go if the kernel has no WireGuard."""
+    if os.geteuid() != 0:
+        return "network namespaces need root"
+    if wireguard.available() and not shutil.which("wireguard-go"):
+        install = "apt-get update -qq && apt-get install -y -qq -o DPkg::Lock::Timeout=300 wireguard-go"
+        subprocess.run(install, shell=True, check=True, capture_output=True)
+    return wireguard.available()
+
+
 def previous_release() -> Path:
     """The sources of the previous release's agent, from the history."""
     tree = ROOT / ".cache" / f"network-{PREVIOUS}"
@@ -156,6 +171,8 @@ class Host:
     address: str
     process: subprocess.Popen[str]
     own: dict[str, str] = field(default_factory=dict)
+    stage: EncryptionStage = EncryptionStage.OFF  # what `Bed.update` tells it
+    source: str = ""  # see PeerRow
 
     @property
     def namespace(self) -> str:
@@ -165,6 +182,11 @@ class Host:
     def bus(self) -> Path:
         """The socket of its system bus, if a test starts one."""
         return Path(self.bed.folder, f"{self.name}.bus")
+
+    @property
+    def encryption(self) -> HostEncryption | None:
+        """What it would report to the leader."""
+        return msgspec.json.decode(self.command("encryption"), type=HostEncryption | None)
 
     def command(self, text: str) -> str:
         assert self.process.stdin and self.process.stdout
@@ -255,6 +277,7 @@ class Bed:
     def _sweep(self) -> None:
         for line in run("ip netns list").splitlines():
             if line.startswith(self.prefix):
+                run(f"ip -n {line.split()[0]} link del {WIREGUARD_LINK}", check=False)  # ends wireguard-go
                 run(f"ip netns del {line.split()[0]}")
 
     def _in(self, name: str, *commands: str) -> None:
@@ -299,9 +322,12 @@ class Bed:
         run(f"ip netns del {self.prefix}{name}")
 
     def _agent(self, name: str, address: str) -> subprocess.Popen[str]:
+        sockets = Path(self.folder, f"{name}.wireguard")
+        sockets.mkdir(exist_ok=True)
         process = subprocess.Popen(
             [
                 *f"ip netns exec {self.prefix}{name}".split(),
+                *("sh", "-ec", OWN_SOCKETS, str(sockets)),
                 sys.executable,
                 str(self.tree / OLD_HOST if self.tree else self.PROGRAM),
                 name,
@@ -338,8 +364,15 @@ class Bed:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def key(self, host: Host) -> str:
-        """A host's public WireGuard key; "" where the kernel has none."""
-        return host.command("key") if self.encrypted else ""
+        """A host's public WireGuard key; "" if it has none, or if the bed encrypts nothing."""
+        is_used = self.encrypted or any(one.stage is not EncryptionStage.OFF for one in self.hosts)
+        return host.command("key") if is_used else ""
+
+    def encrypt(self, goal: EncryptionStage = EncryptionStage.ON) -> None:
+        """Take all hosts to this stage of the cluster's encryption at once."""
+        for host in self.hosts:
+            host.stage = goal
+        self.update()
 
     # --- the cluster's side ---------------------------------------------------------------------------------------
 
@@ -347,7 +380,7 @@ class Bed:
         """Send the current tables to every host, and wait until they are applied to the kernel."""
         alive = self.hosts if alive is None else alive
         peers: list[tuple[str, PeerRow]] = [
-            (host.name, row)
+            (host.name, msgspec.structs.replace(row, source=host.source))
             for host in alive
             for row in own_peer_rows(host.own, self.keys.get(host.name, self.key(host)))
         ]
@@ -359,6 +392,7 @@ class Bed:
                 hosts={other.name: other.address for other in alive},
                 endpoints=[item for item in self.rows if item[0] in names],
                 peers=peers,
+                encryption=host.stage,
             )
             for _ in range(PATIENCE):  # each attempt waits for a minute
                 answer = host.command("update " + base64.b64encode(msgspec.msgpack.encode(tables)).decode())
@@ -375,7 +409,7 @@ class Bed:
         for index, network in enumerate(networks):
             address = f"{self.SUBNETS[network]}.{number}"
             link = f"eth{index}"
-            mtu = 1390 if network in self.encrypted else 1450
+            mtu = 1390 if network in self.encrypted or host.stage.sends else 1450
             run(
                 f"ip -n {namespace} link add {link} type veth peer name {name}-{index} mtu {mtu} netns {host.namespace}"
             )

@@ -20,6 +20,7 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent import resolvers
+from swarm_agent.identity.addresses import is_here
 from swarm_agent.network import reconciler as driver
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.state import EngineNetwork
@@ -89,6 +90,7 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
     manager = NetworkReconciler(
         node_id=node_id,
         underlay=underlay,
+        behind_nat=not is_here(underlay),
         engine=engine,
         engine_socket=engine_socket,
         tables_file=Path(memory or f"{scratch.name}/tables"),
@@ -114,8 +116,10 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
             case "key":
                 print(manager.public_key, flush=True)
             case "wireguard-peers":
-                _, _, peers = await asyncio.to_thread(wireguard.read_device)
-                print(*(key for _, key in peers), flush=True)
+                device = await asyncio.to_thread(wireguard.read_device)
+                print(*(peer.key for peer in device.peers), flush=True)
+            case "encryption":
+                print(msgspec.json.encode(manager.encryption).decode(), flush=True)
             case "remove":
                 await manager.remove_all()
                 print("removed", flush=True)

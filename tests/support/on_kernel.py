@@ -38,6 +38,7 @@ TESTS = (
     "lab/test_data_path_guard.py",
     "lab/test_wire.py",
     "lab/test_encrypted_network.py",
+    "lab/test_encrypted_traffic.py",
     "lab/test_conntrack.py",
     "lab/test_network_ipv6.py",
 )

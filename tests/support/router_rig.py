@@ -130,8 +130,10 @@ class Plane:
         self.tables = NetworkTables()
         self.welcomes = []
         self.paths = Paths()
+        self.private_key = b""
 
-    def welcome(self, message):
+    def resume(self, message, private_key):
+        self.private_key = private_key
         self.welcomes.append(message)
 
     def liveness(self, node_id):

@@ -158,6 +158,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("DELETE", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.forget"),
     ("POST", "/swarm-agent/v1/deployments/{id}/end"): ApiCall(on_manager="deployments.end"),
     ("GET", "/swarm-agent/v1/deployments/{id}/services"): ApiCall(on_manager="deployments.list_services"),
+    ("GET", "/swarm-agent/v1/encryption"): ApiCall(on_manager="encryption.report"),
     ("POST", "/swarm-agent/v1/execs/{id}/interrupt"): ApiCall(execs.interrupt),
     ("GET", "/swarm-agent/v1/explain"): ApiCall(this_node.explain),
     ("GET", "/swarm-agent/v1/explain/{id}"): ApiCall(on_manager="operations.explain_object"),

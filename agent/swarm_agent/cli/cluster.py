@@ -14,6 +14,7 @@ from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
+from .encryption import show_encryption
 from .losses import show_losses
 from .problems import ERROR, WARNING, ProblemList, read_problems, require_none, show_problems
 
@@ -100,6 +101,7 @@ def _show_state(agent: Agent, console: Console, swarm: dict[str, Any]) -> None:
     else:
         console.print(nodes_table(agent))
         console.print(services_table(agent))
+        show_encryption(agent, console)
 
 
 def nodes_table(agent: Agent) -> Table:

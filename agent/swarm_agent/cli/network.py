@@ -17,6 +17,7 @@ from swarm_agent.identity.settings import SettingsError, load
 from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, add_command, plain_table
+from .encryption import of_this_host
 
 RATES = ("packets_sent", "packets_received", "bytes_sent", "bytes_received", "probes")
 DNS_TYPES = ("A", "AAAA", "SRV", "PTR", "ANY")
@@ -225,6 +226,7 @@ def mesh(agent: Agent, console: Console, what: str, json: bool) -> None:
         console.print_json(data={**report, "frontends": shown})
         return
     console.print(heading(report), soft_wrap=True)
+    console.print(f"to other hosts: {of_this_host(report.get('encryption'))}", soft_wrap=True)
     for kind, texts in (("failed", report["failures"]), ("left out", report["problems"])):
         for text in texts:
             console.print(f"{kind}: {text}", soft_wrap=True)

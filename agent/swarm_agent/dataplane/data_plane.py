@@ -30,17 +30,20 @@ from swarm_agent.identity.state import SavedState
 from swarm_agent.manager.gossip_keys import decode_meta, encode_meta, have_all
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.constraints import node_satisfies
+from swarm_agent.model.encryption_stages import HostEncryption
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Network, Node
 from swarm_agent.model.routes import is_router
 from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer, encode_row
 from swarm_agent.model.session import Assignments, DataPath, Welcome
+from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.names import DNS_PORT
 from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
-from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers
+from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers, key_file
 from swarm_agent.network.report import MeshReport
 from swarm_agent.network.rescue import keep_reachable
 from swarm_agent.paths.monitor import PathMonitor
+from swarm_agent.pki.files import write_private
 from swarm_agent.pki.row_signatures import is_member, is_signed
 
 from .consumers import Consumers, Subscription, Update
@@ -85,7 +88,8 @@ class DataPlane:
         on_data_path: Callable[[], None] = lambda: None,
         guests: Mapping[bytes, Guest] = {},
     ) -> None:
-        """`on_data_path`: called when `data_path` has changed. `guests`: other protocols on the gossip port."""
+        """`on_data_path`: called when `data_path` or `encryption` has changed. `guests`: other protocols on the gossip
+        port."""
         self._state = state
         self._settings = settings
         self._on_data_path = on_data_path
@@ -125,9 +129,28 @@ class DataPlane:
     @property
     def data_path(self) -> DataPath:
         """How the other hosts reach overlay networks on this one."""
-        key = self.parts.network.public_key if self.parts is not None else ""
+        if self.parts is not None:
+            key = self.parts.network.public_key
+        else:  # if a restarted agent announced no key, even for a moment, the other hosts would drop its traffic
+            key = wireguard.public_key(private) if (private := self.private_key) else ""
         source = source_address(self._state.managers[0].addr) if self.behind_nat and self._state.managers else ""
         return DataPath(self._state.data_path, key, source)
+
+    @property
+    def private_key(self) -> bytes:
+        """This host's WireGuard key, or b"" while it has none."""
+        return wireguard.kept_key(key_file(self._tables_file))
+
+    def resume(self, message: Welcome, private_key: bytes) -> None:
+        """Start without a manager, from a saved Welcome. Its signed rows announce the key of that time."""
+        if private_key and not self.private_key:
+            write_private(key_file(self._tables_file), private_key)
+        self.welcome(message)
+
+    @property
+    def encryption(self) -> HostEncryption | None:
+        """What this host does about the cluster's encryption; None if there is none, and at the start."""
+        return self.parts.network.encryption if self.parts is not None else None
 
     # --- start and stop ----------------------------------------------------------------------------------------------
 
@@ -211,6 +234,7 @@ class DataPlane:
             balancer=self._settings.balancer,
             held=held_ports(self._state, self._settings),
             on_applied=self._applied,
+            on_encryption=self._on_data_path,
             tables_file=self._tables_file,
         )
 
@@ -378,6 +402,7 @@ class DataPlane:
             peers=peers,
             members={one.host: f"node {one.id}" for one in members} | manager_addresses(self._welcome.managers),
             router=is_router(self._welcome.node),
+            encryption=self._welcome.encryption,
         )
         self.consumers.update(self.paths.marked(tables), partial(gossip.mark_applied, token))
         self._publish_peer_rows(gossip, network.public_key)

@@ -121,7 +121,7 @@ class LeaderClient:
 
 
 async def request_admission(
-    remote: str, token: str, availability: str, hostname: str, uses: Iterable[HostUse] = ()
+    remote: str, token: str, availability: str, hostname: str, uses: Iterable[HostUse] = (), cannot_encrypt: str = ""
 ) -> tuple[str, NodeCertificate]:
     """Join the cluster of `token` through the manager at `remote` (host:port). Retries forever while nothing answers.
     Returns the leader's address and the new member's certificate, which names its id, role and cluster.
@@ -143,6 +143,7 @@ async def request_admission(
         hostname=hostname,
         level=levels.CURRENT,
         host_uses=list(uses),
+        cannot_encrypt=cannot_encrypt,
     )
     leader = LeaderClient(lambda: context, lambda: [remote])
     return await leader.certify("/v1/certificate", request, root, JOIN_LEADER_TIMEOUT)

@@ -22,6 +22,7 @@ from .backups.loop import BackupLoop
 from .clock_repair import ClockRepair
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
+from .encryption_switch import EncryptionSwitch
 from .feeds import Feed
 from .gossip_keys import GossipKeys
 from .images import loop as image_loop
@@ -83,6 +84,7 @@ class Leader:
             VolumeLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),
+            EncryptionSwitch(store),
             CertificateKeeper(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),

@@ -1,14 +1,32 @@
-"""Encrypted networks: how a network requests encryption, and how a node reports that its kernel supports it."""
+"""Encryption between hosts: how the cluster or a network requests it, and how a node reports that it supports it."""
 
 from __future__ import annotations
+
+import ipaddress
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
 from .objects import Network, Node, NodeDescription, PluginDescription
 
+LABEL = "swarm.encryption"  # of the cluster
+ON, OFF = "on", "off"
 OPTION = "encrypted"  # a network driver option; its value is ignored, as in Swarm
 WIREGUARD = PluginDescription(type="Network", name="wireguard")
-"""Listed among a node's plugins if its kernel has WireGuard. `docker node inspect` shows it."""
+"""Listed among a node's plugins if it has WireGuard, in its kernel or as a program. `docker node inspect` shows it."""
+
+
+def wants_encryption(labels: Mapping[str, str]) -> bool:
+    """Whether a cluster with these labels must encrypt all traffic between its hosts."""
+    return labels.get(LABEL) == ON
+
+
+def is_public(address: str) -> bool:
+    """Whether this is an address of the internet. A text that is no address is not."""
+    try:
+        return ipaddress.ip_address(address).is_global
+    except ValueError:
+        return False
 
 
 def is_encrypted(network: Network) -> bool:

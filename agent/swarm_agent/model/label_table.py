@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from . import (
     backup_labels,
+    encryption,
     extensions,
     images,
     kept_folders,
@@ -74,6 +75,7 @@ _ROWS = (
     *_rows(Place.CLUSTER, V0_3, limits.ADJUSTABLE),
     *_rows(Place.CLUSTER, V0_5, (it for it in router_settings.CLUSTER_LABELS if it not in router_settings.DNS_LABELS)),
     *_rows(Place.CLUSTER, V0_6, (*router_settings.DNS_LABELS, *notify_settings.LABELS)),
+    Label(encryption.LABEL, Place.CLUSTER, V0_7),
     # Nodes.
     *_rows(Place.NODE, V0_5, routes.NODE_LABELS),
     *_rows(Place.NODE, V0_3, (routes.LEAVING, volume_labels.LABEL)),

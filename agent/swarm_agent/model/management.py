@@ -22,6 +22,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     hostname: str = ""
     level: int = V0_4  # the agent's feature level; releases before 0.5 send none
     host_uses: list[HostUse] = []
+    cannot_encrypt: str = ""  # why the host has no WireGuard
 
     def __repr__(self) -> str:
         return redacted_repr(self)

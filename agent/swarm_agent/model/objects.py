@@ -10,6 +10,7 @@ from typing import ClassVar
 import msgspec
 
 from .base import Object, always
+from .encryption_stages import EncryptionStage, HostEncryption
 from .host_use import HostUse
 from .specs import (
     ConfigSpec,
@@ -285,6 +286,7 @@ class NodeDescription(Object, frozen=True):
     tls_info: NodeTLSInfo = always(NodeTLSInfo)
     agent: AgentDescription | None = None
     short_disks: list[DiskShortage] = []
+    encryption: HostEncryption | None = None
 
 
 class NodeStatus(Object, frozen=True):
@@ -395,6 +397,8 @@ class Cluster(Stored, frozen=True):
     blacklisted: dict[str, str] = msgspec.field(default_factory=dict, name="_Blacklisted")
 
     page_tokens: list[PageToken] = msgspec.field(default_factory=list, name="_PageTokens")
+    # What the hosts are told to do. It follows the label swarm.encryption (manager/encryption_switch.py).
+    encryption: EncryptionStage = msgspec.field(default=EncryptionStage.OFF, name="_Encryption")
 
     @property
     def wanted_root(self) -> tuple[str, str]:

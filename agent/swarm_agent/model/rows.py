@@ -76,7 +76,7 @@ class PeerRow(msgspec.Struct, frozen=True, array_like=True):
     network_id: str
     gateway: str  # this host's own address on the network
     mac: str  # the MAC of the host's bridge
-    key: str = ""  # the host's public WireGuard key, base64; empty where its kernel has no WireGuard
+    key: str = ""  # the host's public WireGuard key, base64; empty if it has no WireGuard
     underlay: str = ""  # the host's address on the data path
     source: str = ""  # the source address that its packets may have behind NAT
     signature: bytes = b""

@@ -14,6 +14,7 @@ import msgspec
 from . import levels
 from .backup_messages import BackupOrders, BackupReport
 from .checks import CheckReport
+from .encryption_stages import EncryptionStage
 from .host_use import HostUse
 from .image_copies import ImageOrders, ImageReport
 from .message import SessionMessage
@@ -115,6 +116,7 @@ class Welcome(SessionMessage, frozen=True, tag="welcome"):
     membership: bytes = b""  # the leader's signature on this node's id and its address for gossip
     row_key: str = ""  # public key that verifies other nodes' rows; "": rows need no signature
     level: int = 0  # the cluster's feature level; leaders before 0.5 send none
+    encryption: EncryptionStage = EncryptionStage.OFF
 
 
 class Assignments(SessionMessage, frozen=True, tag="assignments"):

@@ -23,9 +23,11 @@ from pathlib import Path
 from swarm_agent.background import end
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.encryption import is_encrypted
+from swarm_agent.model.encryption_stages import HostEncryption
 
 from .bridge_networks import BridgeNetworks, EngineNetworks
 from .choice import AUTO, choose, lacking_for_ipv6
+from .encryption_watch import EncryptionWatch
 from .kernel import conntrack, ipvs, rtnetlink, surroundings, wireguard
 from .kernel.host import HostKernel
 from .plan.clashes import clashes
@@ -54,6 +56,11 @@ def has_leftovers(tables_file: Path) -> bool:
     return tables_file.exists() or any(name.startswith((BRIDGE_PREFIX, MESH_LINK)) for _, name in socket.if_nameindex())
 
 
+def key_file(tables_file: Path) -> Path:
+    """The file of this host's private WireGuard key."""
+    return tables_file.with_suffix(".key")
+
+
 class NetworkReconciler:
     """The data plane of one host while it is in a cluster."""
 
@@ -69,9 +76,11 @@ class NetworkReconciler:
         balancer: str = AUTO,
         held: tuple[HeldPort, ...] = (),
         on_applied: Callable[[int], None] = lambda generation: None,
+        on_encryption: Callable[[], None] = lambda: None,
         tables_file: Path,
     ) -> None:
-        """`on_applied(generation)` is called in the event loop each time a newer generation is applied.
+        """`on_applied(generation)` is called in the event loop each time a newer generation is applied, and
+        `on_encryption()` when `public_key` or `encryption` has changed.
 
         `balancer`: "ipvs", "iptables", or "auto": IPVS where the kernel has it (choice.py).
         `held`: the agent's ports, which no published port may take.
@@ -81,7 +90,10 @@ class NetworkReconciler:
         self._wanted_balancer = balancer
         self._reason = ""  # why `start` chose the balancer
         self._on_applied = on_applied
-        self._key_file = tables_file.with_suffix(".key")
+        self._on_encryption = on_encryption
+        self._key_file = key_file(tables_file)
+        self._lacking = ""  # why this host has no WireGuard
+        self._encryption = EncryptionWatch()
         self._saved_tables = SavedTables(tables_file)
         self._engine = engine or EngineNetworks(engine_socket)
         self._bridges = BridgeNetworks(self._engine, time.monotonic)
@@ -114,8 +126,13 @@ class NetworkReconciler:
 
     @property
     def public_key(self) -> str:
-        """This host's public WireGuard key for encrypted networks, or "" if it has none."""
+        """This host's public WireGuard key, or "" if it has none."""
         return self._facts.key
+
+    @property
+    def encryption(self) -> HostEncryption | None:
+        """What this host does about the cluster's encryption; None if the cluster has none."""
+        return self._encryption.status
 
     async def tables_in_use(self, timeout: float) -> NetworkTables | None:
         """The tables of the last round, with saved and draining rows; None before the first. It waits up to `timeout`
@@ -145,6 +162,7 @@ class NetworkReconciler:
             hosts=dict(self._tables.hosts),
             failures=list(self.failures),
             problems=state.problems,
+            encryption=self.encryption,
         )
 
     async def start(self) -> None:
@@ -155,16 +173,18 @@ class NetworkReconciler:
         log.info("load balancer: %s (%s)", balancer, self._reason)
         lacking6 = await asyncio.to_thread(lacking_for_ipv6)
         self._facts = replace(self._facts, mtu=mtu, balancer=balancer, lacking=lacking6)
-        lacking = await asyncio.to_thread(wireguard.available)
-        if not lacking and behind_nat:  # WireGuard peers accept packets from a host's underlay address only
-            lacking = f"{self._facts.underlay} is not an address of this host"
-        if lacking:
-            log.info("encrypted networks are not available: %s", lacking)
-        else:
-            self._kernel.private_key = await asyncio.to_thread(wireguard.own_key, self._key_file)
-            self._facts = replace(self._facts, key=wireguard.public_key(self._kernel.private_key))
+        await self._find_key()
+        if self._lacking:
+            log.info("encryption is not available: %s", self._lacking)
         await asyncio.to_thread(self._saved_tables.load)
         self._launch()
+
+    async def _find_key(self) -> None:
+        """Get a key if this host has WireGuard. wireguard-go may be installed while the agent runs."""
+        self._lacking = await asyncio.to_thread(wireguard.available)
+        if not self._lacking:
+            self._kernel.private_key = await asyncio.to_thread(wireguard.own_key, self._key_file)
+            self._facts = replace(self._facts, key=wireguard.public_key(self._kernel.private_key))
 
     def _launch(self) -> None:
         self._task = asyncio.create_task(self._run(), name="network")
@@ -207,7 +227,8 @@ class NetworkReconciler:
     def _engine_name(self, network_id: str) -> str:
         """The network's name in the engine, or "" if it is not ready. Raises NetworkUnavailable if it never will be."""
         for network in self._tables.networks:
-            if network.id == network_id and is_encrypted(network) and not self._facts.key:
+            needs_key = is_encrypted(network) or (network.is_overlay and self._tables.encryption.sends)
+            if network.id == network_id and needs_key and not self._facts.key:
                 raise NetworkUnavailable(f"network {network.spec.name} is not available on this host: {LACKING}")
             if network.id == network_id and (reason := self._facts.refused.get(network_id)):
                 raise NetworkUnavailable(f"network {network.spec.name} is not available on this host: {reason}")
@@ -272,17 +293,23 @@ class NetworkReconciler:
                 return
 
     def _disturbed(self) -> bool:
-        """Whether an external change may have happened. If so, the next round reads the full state."""
+        """Whether an external change may have happened. If so, the next round reads the full state.
+
+        A change of WireGuard's sessions counts too, but needs no full read.
+        """
         self._checked = time.monotonic()
         # No need to query the engine: removing an engine network also removes its bridge.
-        if not self._kernel.undisturbed():
+        if not self._kernel.undisturbed() or (self._lacking and not wireguard.available()):
             self._kernel.known = None
-        return self._kernel.known is None
+        return self._kernel.known is None or self._encryption.is_outdated()
 
     async def _round(self) -> tuple[str, ...]:
         """Plan and apply once. Returns the failures."""
         self._wake.clear()
         generation, tables = self._generation, self._saved_tables.completed(self._tables)
+        encryption = self.public_key, self.encryption
+        if tables.encryption is not self._used.encryption:
+            self._kernel.known = None  # only a full read restores the containers' MTU
         # A new network must not be built on an old view of the host.
         looking, facts = self._kernel.known is None, self._facts
         engine_failures = await self._look() if looking or tables.own != self._used.own else []
@@ -314,6 +341,10 @@ class NetworkReconciler:
 
         failures = (*engine_failures, *kernel_failures, *stale_failures)
         await asyncio.to_thread(self._saved_tables.save, tables)
+        others = {*tables.hosts.values()} - {self._facts.underlay}
+        await asyncio.to_thread(self._encryption.after_round, tables.encryption, others, self._lacking, kernel_failures)
+        if encryption != (self.public_key, self.encryption):
+            self._on_encryption()
         repaired = damaged or (looking and generation == self.applied_generation and facts == self._facts)
         self._record(operations, failures, wanted.problems, repaired=repaired)
         self._used, self._planned, self.failures = used, wanted, failures
@@ -331,6 +362,8 @@ class NetworkReconciler:
     async def _look(self) -> list[str]:
         """Read what the plan depends on besides the tables. Returns the engine's failures."""
         await asyncio.to_thread(self._kernel.begin_look)
+        if self._lacking:
+            await self._find_key()
         around = self._around = await asyncio.to_thread(surroundings.read, self._facts, self._kernel.firewalld)
         self._kernel.underlay = around.underlay
         if around.mtu and around.mtu != self._facts.mtu:

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 
 import msgspec
 
+from swarm_agent.model.encryption_stages import HostEncryption
+
 from .plan.drain import OwnedRow
 from .plan.frontends import FrontendPort, Target, Vip, ports_of, vips_of
 from .plan.names import PUBLISHED_BIT, VIP_BIT
@@ -55,6 +57,7 @@ class MeshReport(msgspec.Struct, frozen=True):
     hosts: dict[str, str]  # node id → underlay address, of all hosts that packets are sent to
     failures: list[str]  # failures of the last round
     problems: list[str]  # what could not be planned
+    encryption: HostEncryption | None = None  # None: the cluster has no encryption
 
 
 Tasks = list[tuple[OwnedRow, Target]]

@@ -19,11 +19,13 @@ from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.manager.control import cluster as cluster_control
-from swarm_agent.manager.control import labels, levels, roots
+from swarm_agent.manager.control import encryption, labels, levels, roots
 from swarm_agent.manager.control.roots import public_ca, tls_info
 from swarm_agent.model import limits
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.base import public
+from swarm_agent.model.encryption import wants_encryption
+from swarm_agent.model.encryption_stages import EncryptionStage
 from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.host_use import MEMBER, HostUse, bounded, valid
 from swarm_agent.model.ids import new_id
@@ -32,7 +34,7 @@ from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, JoinTokens, ManagerStatus, Network, Node, NodeDescription, NodeStatus
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import EncryptionConfig, NetworkSpec, NodeSpec
-from swarm_agent.network.kernel import host_use
+from swarm_agent.network.kernel import host_use, wireguard
 from swarm_agent.pki import authority, locking
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -127,7 +129,9 @@ class NewCluster:
 
 def begin(settings: InitRequest, where: Resolved, hostname: str, rng: random.Random) -> NewCluster:
     """Create the ids, keys and objects of a new cluster; takes some milliseconds. `settings` comes from
-    `with_defaults`. Raises InvalidArgument when it supplies an unusable root CA."""
+    `with_defaults`. Raises InvalidArgument when it supplies an unusable root CA, and FailedPrecondition when it asks
+    for encryption that this host lacks."""
+    settings = replace(settings, spec=encryption.of_new_cluster(settings.spec, where.data_path, wireguard.available()))
     now = datetime.datetime.now(datetime.UTC)
     root = roots.checked_root(settings.spec.ca_config, now) or Authority.create(now)
     if not root.key:
@@ -160,6 +164,7 @@ def found(settings: InitRequest, state: SavedState, hostname: str, root: Authori
         gossip_keys=[base64.b64encode(rng.randbytes(32)).decode()],
         row_key=new_key(),
         rows_signed=True,
+        encryption=EncryptionStage.ON if wants_encryption(spec.labels) else EncryptionStage.OFF,
     )
     node_spec = NodeSpec(availability=settings.availability)
     node = Node(id=state.node_id, spec=node_spec, description=NodeDescription(hostname=hostname))

@@ -43,6 +43,7 @@ from swarm_agent.model.objects import Fault
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.traffic import TrafficHistory
+from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki import locking
 from swarm_agent.pki.files import NodeCertificate
@@ -428,7 +429,8 @@ class ClusterNode:
             remote = addresses.with_port(request.remote_addrs[0], self._port)
             where = await address_change.resolve(request, self._engine, self._port, remote=remote)
             uses = await host_uses(self._engine, where.advertise, where.data_path)
-            admitting = request_admission(remote, request.join_token, availability, socket.gethostname(), uses)
+            lacking = await asyncio.to_thread(wireguard.available)
+            admitting = request_admission(remote, request.join_token, availability, socket.gethostname(), uses, lacking)
             joining = self._joining = asyncio.create_task(self._join(admitting, where), name="join")
             try:
                 async with asyncio.timeout(READY_TIMEOUT):

@@ -37,7 +37,8 @@ class Describer:
     def description(self) -> NodeDescription:
         engine = self._of_host.engine
         engine = replace(engine, labels={**engine.labels, VERSION_LABEL: __version__})
-        return replace(self._of_host, engine=engine, tls_info=self._node.certificates.current.tls_info, agent=AGENT)
+        tls_info, encryption = self._node.certificates.current.tls_info, self._workload.data_plane.encryption
+        return replace(self._of_host, engine=engine, tls_info=tls_info, agent=AGENT, encryption=encryption)
 
     async def refresh(self) -> bool:
         """Ask engine and kernel again. Returns whether anything changed."""
@@ -54,7 +55,7 @@ class Describer:
 
     async def _read(self) -> tuple[NodeDescription, list[HostUse]]:
         worker, state = self._workload.worker, self._node.state
-        lacking = "NAT" if self._workload.data_plane.behind_nat else await asyncio.to_thread(wireguard.available)
+        lacking = await asyncio.to_thread(wireguard.available)
         uses = await host_uses(worker.engine, state.advertise, state.data_path)
         of_engine = await worker.describe()
         short = await self._workload.upkeep.check_disks(worker.data_root())

@@ -17,7 +17,7 @@ from swarm_agent.model.objects import Fault, Node, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
-from . import disks, faults, floating, images, notifications, stalls
+from . import disks, encryption, faults, floating, images, notifications, stalls
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
@@ -191,6 +191,7 @@ class OverviewTracker:
         problems += (*disks.problems(view, now), *images.problems(view, now))
         problems += notifications.problems(view, now)
         problems += floating.problems(view, now)
+        problems += encryption.problems(view)
         problems.sort(key=lambda one: (one.severity != "bad", _RANKS.get(one.kind, 0), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"

@@ -63,7 +63,10 @@ class Plane(Protocol):
     @property
     def paths(self) -> Paths: ...
 
-    def welcome(self, message: Welcome) -> None: ...
+    @property
+    def private_key(self) -> bytes: ...
+
+    def resume(self, message: Welcome, private_key: bytes) -> None: ...
 
     def liveness(self, node_id: str) -> bool | None: ...
 
@@ -101,6 +104,7 @@ class Router:
         self._proxy = Proxy(site())
         self._sealed_table = SealedFile(folder / "routes", RouteTable)
         self._sealed_welcome = SealedFile(folder / "welcome", Welcome)
+        self._sealed_wireguard = SealedFile(folder / "wireguard", bytes)
         self._table: RouteTable | None = None
         self._welcome: Welcome | None = None
         self._welcomed = asyncio.Event()
@@ -180,9 +184,10 @@ class Router:
 
     async def _start_without_manager(self) -> None:
         """The data plane needs a Welcome. Without it, HAProxy would reach no task after a boot."""
+        private_key = await asyncio.to_thread(self._sealed_wireguard.load, self._node_key())
         if not await is_set_within(self._welcomed, MANAGER_TIMEOUT) and self._welcome is not None:
             log.warning("no manager answers; the router uses the networks that it had before")
-            self._plane.welcome(self._welcome)
+            self._plane.resume(self._welcome, private_key or b"")
 
     # --- rounds ------------------------------------------------------------------------------------------------------
 
@@ -318,12 +323,15 @@ class Router:
                 await asyncio.to_thread(self._sealed_table.save, table, key)
             if not self._sealed_welcome.holds(welcome, key):
                 await asyncio.to_thread(self._sealed_welcome.save, welcome, key)
+            if (private_key := self._plane.private_key) and not self._sealed_wireguard.holds(private_key, key):
+                await asyncio.to_thread(self._sealed_wireguard.save, private_key, key)
         except OSError as error:
             _warn_once(f"cannot save the routes, so this router needs a manager after a boot: {error}")
 
     async def _retire(self) -> None:
         self._sealed_table.save(None, "")
         self._sealed_welcome.save(None, "")
+        self._sealed_wireguard.save(None, "")
         if self._proxy.configured:
             log.info("this host is no router any more")
             async with self._busy:

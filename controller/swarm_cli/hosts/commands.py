@@ -18,6 +18,7 @@ def add_commands(commands: Commands) -> None:
     init.add_argument("--managers", type=positive, metavar="N", help="make the first N servers managers")
     init.add_argument("--no-router", action="store_true", help="leave the ports 80 and 443 free")
     init.add_argument("--router-address", metavar="IP", help="a free address that moves to a working router")
+    init.add_argument("--encryption", choices=("on", "off"), help="between hosts (default: on if an address is public)")
     init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
 
     _add_host_verbs(_group(commands, "host", "list, add, drain and remove hosts"))

@@ -33,6 +33,7 @@ def init(
     managers: int | None,
     no_router: bool,
     router_address: str | None,
+    encryption: str | None,
     inventory_only: bool,
     options: argparse.Namespace,
     output: Output,
@@ -50,6 +51,10 @@ def init(
         raise ClientError("name the servers, as in: swarm init root@192.0.2.11 root@192.0.2.12 root@192.0.2.13")
     if managers and managers > len(typed):
         raise ClientError(f"--managers {managers} needs at least {managers} servers")
+    if encryption and inventory_only:
+        raise ClientError("the inventory does not keep --encryption; give it to the `swarm init` that follows")
+    # Only this run gets the choice. In the inventory, it would undo a later `swarm encryption on`.
+    encrypts = encryption == "on" if encryption else None
     if router_address is not None:
         _check_router_address(router_address, no_router, cluster)
     with operate(cluster, output, "setting up the hosts") as operation:
@@ -62,7 +67,7 @@ def init(
             return
         operation.log_in(servers)
         operation.refuse_downgrade(servers)
-        nodes = operation.play("site").nodes
+        nodes = operation.play("site", swarm_cluster_encryption=encrypts).nodes
         _grant_access(operation, servers)
         operation.remember(servers)
         show_nodes(nodes, output)

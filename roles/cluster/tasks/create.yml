@@ -47,6 +47,8 @@
     snapshot_interval: "{{ swarm_cluster_settings.snapshot_interval | default(omit) }}"
     keep_old_snapshots: "{{ swarm_cluster_settings.keep_old_snapshots | default(omit) }}"
     log_entries_for_slow_followers: "{{ swarm_cluster_settings.log_entries_for_slow_followers | default(omit) }}"
+    encryption: "{{ omit if swarm_cluster_encryption == 'auto' else swarm_cluster_encryption }}"
+    host_addresses: "{{ cluster_data_paths }}"
     heartbeat: "{{ swarm_cluster_settings.heartbeat | default(omit) }}"
     autolock: "{{ swarm_cluster_settings.autolock | default(omit) }}"
     election_tick: "{{ swarm_cluster_settings.election_tick | default(omit) }}"

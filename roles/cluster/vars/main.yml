@@ -8,6 +8,14 @@ cluster_states: >-
 # The node settings of each host, from the inventory.
 cluster_nodes: "{{ ansible_play_hosts | swarm.cluster.node_settings(hostvars) }}"
 
+# The address at which each host receives the containers' traffic.
+cluster_data_paths: >-
+  {% set found = [] %}
+  {%- for host in ansible_play_hosts %}
+  {%- set facts = hostvars[host]['ansible_facts']['swarm_host'] | default({}) %}
+  {%- set _ = found.append(facts.data_path_address | default('') or facts.address | default('')) %}
+  {%- endfor %}{{ found | select | list }}
+
 # Your own root certificate and its key, or "".
 cluster_root_cert: "{{ swarm_certificates_root_cert and lookup('ansible.builtin.file', swarm_certificates_root_cert | swarm.cluster.local_path) }}"
 cluster_root_key: "{{ swarm_certificates_root_key and lookup('ansible.builtin.file', swarm_certificates_root_key | swarm.cluster.local_path) }}"

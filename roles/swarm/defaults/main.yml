@@ -62,6 +62,7 @@ swarm_cluster_address_pools: >-
 swarm_cluster_subnet_size: >-
   {{ cluster_subnet_size if q("ansible.builtin.varnames", "^cluster_subnet_size$")
      else 24 }}
+swarm_cluster_encryption: "auto"
 swarm_cluster_wait_timeout: >-
   {{ cluster_wait_timeout if q("ansible.builtin.varnames", "^cluster_wait_timeout$")
      else 180 }}

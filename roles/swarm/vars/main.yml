@@ -185,6 +185,7 @@ swarm_variables:
       advertise_addr: swarm_cluster_address
       availability: swarm_cluster_node_availability
       data_path_addr: swarm_cluster_data_path_address
+      encryption: swarm_cluster_encryption
       unlock_key: swarm_unlock_key
     default: {}
   swarm_cluster_address_pools:
@@ -198,6 +199,12 @@ swarm_variables:
     description: Prefix length of the subnets allocated from the address pools.
     type: int
     default: 24
+  swarm_cluster_encryption:
+    description: >-
+      Whether WireGuard encrypts all traffic between the hosts: C(true), C(false) or C(auto). With C(auto), a new
+      cluster is encrypted if a host's address is public, and an existing cluster stays as it is.
+    type: raw
+    default: auto
   swarm_cluster_wait_timeout:
     old_name: cluster_wait_timeout
     description: Seconds to wait until a host has created or joined the cluster, and until its router serves.

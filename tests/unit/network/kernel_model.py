@@ -34,7 +34,7 @@ class KernelModel:
     fdb: dict[tuple[str, str], str] = field(default_factory=dict)
     port_fdb: set[tuple[str, str]] = field(default_factory=set)
     neighbours: dict[tuple[str, str], str] = field(default_factory=dict)
-    routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)
+    routes: dict[tuple[int, str], tuple[str, ...]] = field(default_factory=dict)
     rules: set[Rule] = field(default_factory=set)
     sysctls: dict[str, str] = field(default_factory=dict)
     chains: dict[ChainKey, Chain] = field(default_factory=dict)
@@ -93,6 +93,9 @@ class KernelModel:
             case Set("wireguards", link, wireguard):
                 assert link not in self.wireguards
                 self.wireguards[link] = wireguard
+            case Set("mtus", link, mtu):
+                present: dict[str, Any] = self.vxlans if link in self.vxlans else self.wireguards
+                present[link] = replace(present[link], mtu=mtu)
             case Set("wireguard_peers", (link, key), (underlay, port)):
                 assert self.wireguards[link].port == port
                 for other in [other for other, address in self.wireguard_peers.items() if address == underlay]:
@@ -128,7 +131,7 @@ class KernelModel:
             case "fdb" | "neighbours":
                 assert key[0] in self.vxlans
             case "routes":
-                assert value[1] in self.vxlans or value[1] in self.wireguards or value[1] == "lo"
+                assert value[1] in self.vxlans or value[1] in self.wireguards or value[1] in ("lo", "")
             case "sysctls":
                 link = link_of_sysctl(key)
                 assert not link or link in self.vxlans or link in self.wireguards or link in self.bridges

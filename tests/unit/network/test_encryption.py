@@ -69,7 +69,7 @@ def test_vxlan_of_an_encrypted_network_uses_its_own_port_routed_through_wireguar
 def test_only_hosts_on_an_encrypted_network_of_this_host_are_peers() -> None:
     state = planned()
     assert state.wireguard_peers == {(WIREGUARD_LINK, key(2)): "192.168.7.2"}
-    assert {prefix for table, prefix in state.routes if table == WIREGUARD_TABLE} == {"192.168.7.2/32"}
+    assert {prefix for table, prefix in state.routes if table == WIREGUARD_TABLE} == {"192.168.7.2/32", "0.0.0.0/0"}
 
 
 def test_an_encrypted_networks_packets_leave_room_for_wireguard() -> None:

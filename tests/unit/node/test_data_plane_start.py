@@ -23,6 +23,7 @@ class NoKernel:
 
     has_ipv6_vips = True
     public_key = ""
+    encryption = None
 
     async def start(self): ...
     async def stop(self): ...

@@ -35,7 +35,7 @@ from msgspec.structs import replace
 
 from swarm_agent import audit
 from swarm_agent.images.sharing import ROUTE as IMAGE
-from swarm_agent.manager.control import levels
+from swarm_agent.manager.control import encryption, levels
 from swarm_agent.model import host_use, overlaps
 from swarm_agent.model.errors import ClusterError, FailedPrecondition, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.ids import new_id
@@ -165,7 +165,7 @@ async def _certificate(request: web.Request) -> web.Response:
         certified_until=valid_until(certificate),
         host_uses=uses,
     )
-    await manager.store.update(partial(_admit, node, asked.level))
+    await manager.store.update(partial(_admit, node, asked))
     log.info("node %s (%s) joined as %s from %s", node_id, asked.hostname, role, request.remote)
     return answer(CertificateAnswer(node_id, cluster.id, role, certificate))
 
@@ -208,10 +208,11 @@ def _cluster(manager: ServedManager) -> Cluster:
     return cluster
 
 
-def _admit(node: Node, level: int, tx: Tx) -> None:
-    """Create a joining host's node. Raises FailedPrecondition if its agent is below the cluster's feature level."""
-    if reason := too_old(level, levels.current(tx)):
+def _admit(node: Node, asked: CertificateRequest, tx: Tx) -> None:
+    """Create a joining host's node. Raises FailedPrecondition if it lacks the cluster's feature level or WireGuard."""
+    if reason := too_old(asked.level, levels.current(tx)):
         raise FailedPrecondition(reason)
+    encryption.check_joining(tx, asked.cannot_encrypt)
     tx.create(node)
 
 

@@ -22,7 +22,7 @@ from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import labels, notifications, roots, site_certificates, volume_rules
+from . import encryption, labels, notifications, roots, site_certificates, volume_rules
 
 Settings = TypeVar("Settings", bound=Object)
 
@@ -71,10 +71,11 @@ def update_cluster(
     Raises OutOfSequence, BadRequest, InvalidArgument.
     """
     cluster = get_cluster(tx)
-    spec = complete_spec(spec, history_limit=0)
+    spec = complete_spec(encryption.with_stored_setting(spec, cluster.spec), history_limit=0)
     limits.check_spec(spec, cluster.spec)
     labels.check_names(Place.CLUSTER, spec.labels, cluster.spec.labels)
     labels.check_levels(tx, Place.CLUSTER, spec.labels, cluster.spec.labels)
+    encryption.check_change(tx, spec.labels, cluster.spec.labels)
     volume_rules.check_cluster(spec.labels)
     site_certificates.check_settings(tx, spec.labels, cluster.spec.labels)
     notifications.check_settings(tx, spec.labels)
@@ -105,6 +106,7 @@ def complete_spec(spec: SwarmSpec, *, history_limit: int = specs.TASK_HISTORY_LI
         raise BadRequest('swarm spec must be named "default"')
     if spec.labels.get(REBALANCE, "off") not in ("auto", "off"):
         raise InvalidArgument(f"label {REBALANCE}: {spec.labels[REBALANCE]!r} is neither auto nor off")
+    encryption.check_value(spec.labels)
     ca = spec.ca_config
     for external in ca.external_cas:
         if external.protocol.lower() != "cfssl":

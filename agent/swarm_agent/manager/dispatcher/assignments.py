@@ -267,6 +267,7 @@ class Outbox:
             membership=sign_member(cluster.row_key, node.id, node.status.addr) if cluster.row_key else b"",
             row_key=public_key(cluster.row_key) if cluster.rows_signed else "",
             level=levels.current(view),
+            encryption=cluster.encryption,
         )
 
     def _networks(self, view: Reader, node: Node) -> list[Network]:

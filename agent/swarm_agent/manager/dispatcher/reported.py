@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.model import disks, levels
+from swarm_agent.model.encryption_stages import MAX_SILENT
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.project_folders import MAX_WRITTEN
 from swarm_agent.model.session import DataPath, Hello
@@ -82,6 +83,10 @@ def description(report: NodeDescription) -> NodeDescription:
         discrete = resource.discrete_resource_spec
         if discrete is not None and not 0 <= discrete.value <= MAX_AMOUNT:
             raise ValueError(f"the amount of a generic resource is out of range: {discrete.value}")
+    if (told := report.encryption) is not None:
+        silent = list(map(address, told.silent[:MAX_SILENT]))
+        driver, problem = one_line(told.driver, MAX_PATH), one_line(told.problem, MAX_TEXT)
+        report = replace(report, encryption=replace(told, driver=driver, silent=silent, problem=problem))
     known = (it for it in report.short_disks[:MAX_SHORTAGES] if it.resource in disks.LIMITS)
     return replace(report, short_disks=[replace(it, path=one_line(it.path, MAX_PATH)) for it in known])
 

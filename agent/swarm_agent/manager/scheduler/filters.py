@@ -156,7 +156,7 @@ def objections(demand: Demand, info: NodeInfo) -> list[str]:
     if refusal is Filter.PLUGINS:
         found.append("the node lacks a plugin (volume, network or log driver) that the task needs")
     elif refusal is Filter.ENCRYPTION:
-        found.append("the task uses an encrypted network, but the node's kernel has no WireGuard")
+        found.append("the task uses an encrypted network, but the node has neither WireGuard nor wireguard-go")
     elif refusal is Filter.PLATFORM:
         platform = info.node.description.platform
         found.append(f"the image does not support {platform.os}/{platform.architecture}")

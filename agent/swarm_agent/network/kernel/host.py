@@ -45,7 +45,7 @@ class HostKernel:
         self.private_key = b""  # WireGuard key
         self.underlay = 0  # interface index of the link that the tunnels use
         self.firewalld = Firewalld()
-        self._narrowed: dict[str, int] = {}  # bridge → MTU, where the engine gives containers a higher one
+        self._corrected: dict[str, int] = {}  # bridge → MTU, where the engine gives containers another one
         self._looked = float("-inf")
         self._firewall = Firewall()
         self._ipvs = ipvs.IpvsWatch()
@@ -71,7 +71,7 @@ class HostKernel:
             and not self._watch.disturbed(self._links, self._tunnels)
             and self._firewall.undisturbed(known)
             and self.firewalld.undisturbed()
-            and mtu.fits(self._narrowed)
+            and mtu.fits(self._corrected)
             and bridge_netfilter() == self._bridge_netfilter
             and read_sysctls(known.sysctls) == known.sysctls
             and self._ipvs.undisturbed(known)
@@ -111,11 +111,11 @@ class HostKernel:
     def _fit_containers(
         self, kernel: NetlinkSocket, wanted: KernelState, networks: dict[str, EngineNetwork], *, looking: bool
     ) -> None:
-        """Give bridges and containers the lower of the plan's and the engine network's MTU."""
+        """Give bridges and containers the plan's MTU. That of the engine network is as old as the network."""
         pairs = [(planned, networks[key]) for key, planned in wanted.networks.items() if key in networks]
-        self._narrowed = {planned.bridge: planned.mtu for planned, made in pairs if planned.mtu < made.mtu}
+        self._corrected = {planned.bridge: planned.mtu for planned, made in pairs if made.mtu not in (0, planned.mtu)}
         others = {made.bridge: made.mtu for _, made in pairs if made.mtu} if looking else {}
-        mtu.fit(kernel, others | self._narrowed)
+        mtu.fit(kernel, others | self._corrected)
 
     def _execute(self, kernel: NetlinkSocket, batch: list[Any]) -> list[OSError | None]:
         """Run operations on one table and return the error of each."""
@@ -139,10 +139,12 @@ class HostKernel:
                     links.set_bridge(kernel, name, bridge)
                 case Set("vxlans", name, vxlan):
                     links.add_vxlan(kernel, name, vxlan)
+                case Set("mtus", name, size):
+                    links.set_mtu(kernel, links.index_of(name), size)
                 case Set("wireguards", _, link):
                     wireguard.add(kernel, link, self.private_key)
                 case Set("wireguard_peers") | Remove("wireguard_peers"):
-                    wireguard.configure(wireguard.encoded(operation))
+                    wireguard.change_peer(operation)
                 case Remove("bridges" | "vxlans" | "wireguards", name):
                     links.remove_link(kernel, name)
         except OSError as error:

@@ -15,7 +15,7 @@ from contextlib import suppress
 from swarm_agent import netlink
 from swarm_agent.netlink import Attributes, Fields, Message, NetlinkSocket, ip_bytes, mac_bytes, pack
 from swarm_agent.network.plan.diff import Change, Remove, Set
-from swarm_agent.network.plan.names import LOCAL, SKIP_TABLE, is_our_table
+from swarm_agent.network.plan.names import LOCAL, SKIP_TABLE, UNREACHABLE, is_our_table
 from swarm_agent.network.plan.state import KernelState, Rule
 
 from .links import Link, addresses, get_link, index_of
@@ -25,10 +25,10 @@ _NEW_ROUTE, _GET_ROUTE, _NEW_NEIGHBOUR, _GET_NEIGHBOUR, _NEW_RULE, _GET_RULE = 2
 _NUD_NOARP, _NUD_PERMANENT = 0x40, 0x80
 _NTF_SELF, _NTF_MASTER = 0x02, 0x04
 _NDA_DST, _NDA_LLADDR, _NDA_MASTER = 1, 2, 9
-_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_TABLE = 1, 4, 5, 15
+_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_SOURCE, _RTA_TABLE = 1, 4, 5, 7, 15
 _RTNH_ONLINK, _RTPROT_STATIC = 4, 4
 _RT_UNIVERSE, _RT_HOST, _RT_ANY_SCOPE = 0, 254, 255
-_RTN_ANY, _RTN_UNICAST, _RTN_LOCAL = 0, 1, 2
+_RTN_ANY, _RTN_UNICAST, _RTN_LOCAL, _RTN_UNREACHABLE = 0, 1, 2, 7
 _FRA_IIFNAME, _FRA_GOTO, _FRA_PRIORITY, _FRA_MARK, _FRA_SUPPRESS, _FRA_TABLE, _FRA_MASK = 3, 4, 6, 10, 14, 15, 16
 _FRA_ORIGIN, _FRA_PROTOCOL, _FRA_PORTS = 21, 22, 24
 _FR_TO_TABLE, _FR_GOTO, _FR_NOP = 1, 2, 3
@@ -96,9 +96,12 @@ def _route(operation: Change, index: Callable[[str], int]) -> bytes:
         case Set(value=(via, link)) if via == LOCAL:
             scope, kind, flags = _RT_HOST, _RTN_LOCAL, 0
             next_hop = {_RTA_OIF: index(link)}
-        case Set(value=(via, link)):  # "onlink": the gateway need not be in the link's subnet
+        case Set(value=(via, _)) if via == UNREACHABLE:
+            scope, kind, flags = _RT_UNIVERSE, _RTN_UNREACHABLE, 0
+        case Set(value=(via, link, *source)):  # "onlink": the gateway need not be in the link's subnet
             scope, kind, flags = _RT_UNIVERSE, _RTN_UNICAST, _RTNH_ONLINK
             next_hop = {_RTA_GATEWAY: ip_bytes(via), _RTA_OIF: index(link)}
+            next_hop[_RTA_SOURCE] = ip_bytes(source[0]) if source else None
         case _:
             scope, kind, flags = _RT_ANY_SCOPE, _RTN_ANY, 0
     head = _ROUTE.pack(socket.AF_INET, int(length), 0, 0, 0, _RTPROT_STATIC, scope, kind, flags)
@@ -145,8 +148,9 @@ def observe(kernel: NetlinkSocket, there: KernelState, names: Mapping[int, str])
         found = Attributes(body, _ROUTE.size)
         if is_our_table(table := found.number(_RTA_TABLE)):
             prefix = f"{found.ip(_RTA_DST) or '0.0.0.0'}/{length}"
-            via = LOCAL if kind == _RTN_LOCAL else found.ip(_RTA_GATEWAY)
-            there.routes[table, prefix] = (via, names.get(found.number(_RTA_OIF), ""))
+            via = {_RTN_LOCAL: LOCAL, _RTN_UNREACHABLE: UNREACHABLE}.get(kind) or found.ip(_RTA_GATEWAY)
+            source = [found.ip(_RTA_SOURCE)] if _RTA_SOURCE in found else []
+            there.routes[table, prefix] = (via, names.get(found.number(_RTA_OIF), ""), *source)
     there.rules.update(_read_rule(found) for _, found in _rules(kernel) if is_our_table(found.number(_FRA_TABLE)))
 
 

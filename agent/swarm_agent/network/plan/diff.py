@@ -32,6 +32,7 @@ class Set(msgspec.Struct, frozen=True):
     """Create or change a kernel entry. `table` names a field of KernelState; `key` and `value` are an entry of it.
 
     The value of `wireguard_peers` also has the other host's UDP port. `timeouts` has no key, and sets have no values.
+    The table `mtus` changes the MTU of a link of `vxlans` or `wireguards`, which keeps its entries.
     """
 
     table: str
@@ -106,6 +107,8 @@ def kernel_operations(there: KernelState, wanted: KernelState) -> list[Operation
     if there.networks or not wanted.vxlans:
         operations += [one for one in removals(there, wanted, "bridges") if one.key not in used]
     operations += additions(there, wanted, "bridges")
+    resized, there = _resized(there, wanted)
+    operations += resized
     old_links = [
         Remove(table, link)
         for table in ("vxlans", "wireguards")
@@ -122,6 +125,19 @@ def kernel_operations(there: KernelState, wanted: KernelState) -> list[Operation
     for table in OLD_LAST:
         operations += removals(there, wanted, table)
     return operations
+
+
+def _resized(there: KernelState, wanted: KernelState) -> tuple[list[Set], KernelState]:
+    """The operations for the tunnels that differ only in their MTU, and the state after them."""
+    operations = []
+    after = replace(there, vxlans=dict(there.vxlans), wireguards=dict(there.wireguards))
+    for table in ("vxlans", "wireguards"):
+        present = getattr(after, table)
+        for link, planned in changed(present, getattr(wanted, table)):
+            if link in present and replace(present[link], mtu=planned.mtu) == planned:
+                operations.append(Set("mtus", link, planned.mtu))
+                present[link] = planned
+    return operations, after
 
 
 def is_damaged(there: KernelState, before: KernelState, wanted: KernelState) -> bool:

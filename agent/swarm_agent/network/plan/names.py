@@ -42,15 +42,16 @@ TABLE_BASE = 0x73770000  # "sw": our routing tables; + host index, or + 0 for th
 PUBLISH_TABLE = TABLE_BASE
 VIP_TABLE = TABLE_BASE + 0x10000  # with IPVS: routes VIPs to this host
 LOCAL = "local"  # instead of a gateway: the route leads to this host itself
+UNREACHABLE = "unreachable"  # instead of a gateway: the route refuses its packets, and has no link
 RULE_PRIORITY = 1074  # of our first rule: after "local" (0) and the rules of agents before 0.5, before "main" (32766)
 RULE_PRIORITIES = 5  # how many priorities our rules take from there on (routing.py)
 LAST_PRIORITY = 32800  # after "default" (32767)
 IPV6_MTU = 1280  # the kernel removes IPv6, and its settings, from a link with a lower MTU
 VXLAN_OVERHEAD = 50  # bytes that VXLAN over IPv4 adds to a packet: 20 IP, 8 UDP, 8 VXLAN, 14 Ethernet
 
-WIREGUARD_LINK = "swseal"  # the WireGuard link that carries encrypted networks between hosts
+WIREGUARD_LINK = "swseal"  # the WireGuard link that carries encrypted traffic between hosts
 WIREGUARD_ADDRESS = "169.254.77.2/32"  # on every host; the kernel drops remote packets on a link without an address
-WIREGUARD_TABLE = VIP_TABLE + 1  # host → WIREGUARD_LINK, for VXLAN packets of encrypted networks
+WIREGUARD_TABLE = VIP_TABLE + 1  # host → WIREGUARD_LINK, for VXLAN packets that must be encrypted
 SKIP_TABLE = WIREGUARD_TABLE + 1  # has no routes; identifies our rules that look nothing up
 WIREGUARD_OVERHEAD = 60  # bytes that WireGuard over IPv4 adds to a packet: 20 IP, 8 UDP, 16 header, 16 tag
 

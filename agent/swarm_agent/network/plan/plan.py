@@ -13,6 +13,7 @@ from dataclasses import replace
 from swarm_agent.model.addresses import is_ipv4, mac_of, reserved_range
 from swarm_agent.model.dualstack import dual_stack
 from swarm_agent.model.encryption import is_encrypted
+from swarm_agent.model.encryption_stages import EncryptionStage
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import PeerRow
 
@@ -40,12 +41,17 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     state = KernelState()
     if not tables.networks:
         return state
+    stage = tables.encryption
     for network in sorted(tables.networks, key=lambda item: item.id):
-        _add_overlay(state, network, tables.own.get(network.id), facts)
+        _add_overlay(state, network, tables.own.get(network.id), facts, stage)
     hosts = _hosts(tables, facts, state.problems)
     peers = [(hosts[owner], peer) for owner, peer in _peers(tables, hosts, state.problems) if owner != facts.node_id]
     encrypted = frozenset(item.id for item in tables.networks if item.is_overlay and is_encrypted(item))
-    if encrypted and facts.key:
+    if stage is not EncryptionStage.OFF and not facts.key:
+        state.problems.append(f"the cluster's traffic to other hosts: {LACKING}")
+    elif stage is not EncryptionStage.OFF:
+        add_wireguard(state, facts, {host: peer.key for host, peer in peers if peer.key})
+    elif encrypted and facts.key:
         shared = encrypted.intersection(state.networks)
         add_wireguard(state, facts, {host: peer.key for host, peer in peers if peer.key and peer.network_id in shared})
 
@@ -62,12 +68,11 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     state.port_fdb = set(state.fdb)
 
     others = {host: number for host, number in names.host_indexes(hosts.values()).items() if host != facts.underlay}
-    _add_mesh(state, facts, others, encrypted=tables.ingress_id in encrypted)
+    _add_mesh(state, facts, others, stage, encrypted=tables.ingress_id in encrypted)
     _add_sysctls(state, facts)
     sources = {peer.source for _, peer in peers if is_ipv4(peer.source)}
     add_rules(state, facts, others, {port for part in parts for port in part.task_ports}, sources)
-    if encrypted:
-        add_guards(state, facts)
+    add_guards(state, facts, stage, of_networks=bool(encrypted))
     _add_frontends(state, facts, parts, context, tables)
     admit_probes(state)
     on_ingress = {peer.gateway for _, peer in peers if peer.network_id == context.ingress_id}
@@ -95,13 +100,15 @@ def _add_frontends(
         state.neighbours[names.vxlan_name(network_id), ip] = state.bridges[state.networks[network_id].bridge].mac
 
 
-def _add_mesh(state: KernelState, facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> None:
+def _add_mesh(
+    state: KernelState, facts: HostFacts, others: Mapping[str, int], stage: EncryptionStage, *, encrypted: bool
+) -> None:
     """Add the tunnel for connections to published ports. `others`: underlay address of another host → its number."""
     state.vxlans[names.MESH_LINK] = Vxlan(
         names.MESH_VNI,
         facts.tunnel_port(encrypted=encrypted),
         facts.source,
-        facts.tunnel_mtu(encrypted=encrypted),
+        facts.tunnel_mtu(encrypted=encrypted or stage.sends),
         mac=names.mesh_mac(facts.underlay),
         address=names.MESH_ADDRESS,
         proxy=False,
@@ -114,12 +121,14 @@ def _add_mesh(state: KernelState, facts: HostFacts, others: Mapping[str, int], *
     state.rules |= mark_rules(facts, others.values())
 
 
-def _add_overlay(state: KernelState, network: Network, own: str | None, facts: HostFacts) -> None:
+def _add_overlay(
+    state: KernelState, network: Network, own: str | None, facts: HostFacts, stage: EncryptionStage
+) -> None:
     """Add the engine network, bridge and tunnel of an overlay network, if this host can create them now."""
     if not network.is_overlay or own is None or not vni_of(network):
         return  # the manager may not have assigned the address or VXLAN id yet; attach() waits for them
     try:
-        made = _engine_network(network, own, facts)
+        made = _engine_network(network, own, _mtu(network, facts, stage))
     except ValueError as error:
         state.problems.append(f"network {network.spec.name} ({network.id}): own address {own!r}: {error}")
         return
@@ -138,7 +147,15 @@ def _add_overlay(state: KernelState, network: Network, own: str | None, facts: H
         state.vxlans[names.vxlan_name(network.id)] = Vxlan(vni_of(network), port, facts.source, made.mtu, made.bridge)
 
 
-def _engine_network(network: Network, own: str, facts: HostFacts) -> EngineNetwork:
+def _mtu(network: Network, facts: HostFacts, stage: EncryptionStage) -> int:
+    """The MTU of a network. One that the user has chosen may be older than the cluster's encryption."""
+    if stage.sends:
+        most = facts.tunnel_mtu(encrypted=True)
+        return min(mtu_of(network) or most, most)
+    return mtu_of(network) or facts.tunnel_mtu(encrypted=is_encrypted(network))
+
+
+def _engine_network(network: Network, own: str, mtu: int) -> EngineNetwork:
     interface = ipaddress.IPv4Interface(own)
     reserved = reserved_range(interface.network)
     made = EngineNetwork(
@@ -148,7 +165,7 @@ def _engine_network(network: Network, own: str, facts: HostFacts) -> EngineNetwo
         subnet=str(interface.network),
         gateway=str(interface.ip),
         ip_range=str(reserved),
-        mtu=mtu_of(network) or facts.tunnel_mtu(encrypted=is_encrypted(network)),
+        mtu=mtu,
         internal=network.spec.internal,
     )
     dual = dual_stack(network)

@@ -4,7 +4,7 @@
     first + 1   published ports and, with IPVS, VIPs: tables with routes to single tasks and VIPs only
     first + 2   locally generated packets: go to first + 4
     first + 3   one rule for each other host: replies of mesh connections go back to their entry host
-    first + 4   does nothing; and the rule for encrypted networks
+    first + 4   does nothing; and the rules that lead into WireGuard
 
 A packet from the tunnel has a mark if another program copies the connection's mark to it, as wg-quick does for UDP. An
 outer VXLAN packet inherits the mark of its content. Neither may go back into the tunnel.
@@ -47,7 +47,13 @@ def mark_rules(facts: HostFacts, hosts: Iterable[int]) -> set[Rule]:
     return rules
 
 
-def encrypted_rule(facts: HostFacts) -> Rule:
-    """The rule that sends the VXLAN packets of encrypted networks through WireGuard."""
+def encrypted_rule(facts: HostFacts, port: int) -> Rule:
+    """The rule that sends the VXLAN packets to this port through WireGuard."""
     end = facts.priority + names.RULE_PRIORITIES - 1
-    return Rule(end, names.WIREGUARD_TABLE, link="lo", port=facts.tunnel_port(encrypted=True))
+    return Rule(end, names.WIREGUARD_TABLE, link="lo", port=port)
+
+
+def decrypted_rule(facts: HostFacts) -> Rule:
+    """The rule that lets a host behind NAT accept packets from WireGuard for its public address."""
+    end = facts.priority + names.RULE_PRIORITIES - 1
+    return Rule(end, names.WIREGUARD_TABLE, link=names.WIREGUARD_LINK)

@@ -57,7 +57,7 @@ class Vxlan:
 
 @dataclass(frozen=True, slots=True)
 class WireGuard:
-    """The link between hosts for encrypted networks. `key` is public, base64; `address` is CIDR."""
+    """The link between hosts for encrypted traffic. `key` is public, base64; `address` is CIDR."""
 
     key: str
     port: int
@@ -115,6 +115,7 @@ class Timeouts:
     udp: int
 
 
+NextHop = tuple[str, ...]  # gateway, link and, if the kernel must not choose it, the source address
 Destination = tuple[int, str, int]  # IPVS service (its packet mark), task address, task port (0: unchanged)
 
 
@@ -128,7 +129,7 @@ class KernelState:
     fdb: dict[tuple[str, str], str] = field(default_factory=dict)  # (vxlan link, MAC) → underlay address
     port_fdb: set[tuple[str, str]] = field(default_factory=set)  # (vxlan link, MAC) in the bridge's own table
     neighbours: dict[tuple[str, str], str] = field(default_factory=dict)  # (link, address) → MAC
-    routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)  # (table, prefix) → (via, link)
+    routes: dict[tuple[int, str], NextHop] = field(default_factory=dict)  # by (table, prefix)
     rules: set[Rule] = field(default_factory=set)
     sysctls: dict[str, str] = field(default_factory=dict)  # path under /proc/sys → value
     chains: dict[ChainKey, Chain] = field(default_factory=dict)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
 from swarm_agent.model.dualstack import DualStack, dual_stack
+from swarm_agent.model.encryption_stages import EncryptionStage
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
 
@@ -33,6 +34,7 @@ class NetworkTables:
     members    address → name of each host that this one must reach, also of those that seem dead
     router     whether this host is a router, whose ports no published port may take
     unreached  addresses of the tasks behind a broken path; balancers use them only if they have no others
+    encryption the stage of the cluster's encryption
     """
 
     networks: Sequence[Network] = ()
@@ -43,6 +45,7 @@ class NetworkTables:
     members: Mapping[str, str] = field(default_factory=dict)
     router: bool = False
     unreached: frozenset[str] = frozenset()
+    encryption: EncryptionStage = EncryptionStage.OFF
 
     @property
     def ingress_id(self) -> str:
@@ -75,7 +78,7 @@ class HostFacts:
     mtu: int = 1500  # of the link that has the underlay address
     port: int = DEFAULT_DATA_PATH_PORT  # VXLAN port
     lacking: Ipv6Limitations = Ipv6Limitations()
-    key: str = ""  # public WireGuard key, base64; "" if the host does not support encrypted networks
+    key: str = ""  # public WireGuard key, base64; "" if the host has no WireGuard
     behind_nat: bool = False  # the other hosts reach this one at `underlay`, but no link has it
     balancer: str = "iptables"  # or "ipvs"
     held: tuple[HeldPort, ...] = ()

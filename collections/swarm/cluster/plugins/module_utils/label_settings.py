@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The options of swarm_cluster that the cluster stores as its labels: HTTPS, volumes, notifications. No I/O."""
+"""The options of swarm_cluster that the cluster stores as its labels: HTTPS, volumes and others. No I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SECRETS = {
     "notify": "swarm.notify.secret",
 }
 """The options that are stored as secrets, each with the label that names its secret."""
-KEPT = ("swarm.limits.", "swarm.http.", "swarm.notify.", "swarm.volumes.")
+KEPT = ("swarm.limits.", "swarm.http.", "swarm.notify.", "swarm.volumes.", "swarm.encryption.")
 """Prefixes of the labels that hold settings. The option `labels` does not remove them."""
 
 
@@ -50,6 +50,7 @@ SETTINGS = {
     "access_log": Setting("swarm.http.access_log", "bool", ("", "on")),
     "notify_after": Setting("swarm.notify.after"),
     "notify_name": Setting("swarm.notify.name"),
+    "encryption": Setting("swarm.encryption", "bool", ("off", "on")),
     "managed_volumes": Setting("swarm.volumes", "bool", ("", "managed")),
     "keep_moved_volumes": Setting("swarm.volumes.keep_old"),
 }

@@ -106,6 +106,7 @@ _ROWS = (
     Label("swarm.notify.secret", Place.CLUSTER, 4),
     Label("swarm.notify.after", Place.CLUSTER, 4),
     Label("swarm.notify.name", Place.CLUSTER, 4),
+    Label("swarm.encryption", Place.CLUSTER, 5),
     Label("swarm.http.router", Place.NODE, 3),
     Label("swarm.cluster.leaving", Place.NODE, 1),
     Label("swarm.volumes", Place.NODE, 1),

@@ -179,7 +179,7 @@ options:
   labels:
     description:
       - Cluster labels. Replaces the existing labels, except for settings that you do not list (C(swarm.limits.NAME),
-        C(swarm.http.NAME), C(swarm.volumes)). C(swarmctl limits NAME default) removes a limit.
+        C(swarm.http.NAME), C(swarm.volumes), C(swarm.encryption)). C(swarmctl limits NAME default) removes a limit.
     type: dict
   acme_directory:
     description:
@@ -281,6 +281,23 @@ options:
       - The cluster's name in the title of each notification. Empty means C(swarm).
     type: str
     version_added: 0.6.0
+  encryption:
+    description:
+      - Whether WireGuard encrypts all traffic between the hosts, which is that of overlay networks, published ports
+        and routers. It needs 4790/udp between the hosts, and on each host WireGuard in the kernel or wireguard-go.
+      - A change restarts no task. The module waits until each host that is not down has confirmed it.
+      - If omitted, a new cluster is encrypted if this host's address or one of O(host_addresses) is public, and an
+        existing cluster stays as it is.
+    type: bool
+    version_added: 0.7.0
+  host_addresses:
+    description:
+      - The data path addresses of the hosts that are to be members. See O(encryption). The module warns if one is
+        public and the cluster has no encryption.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.7.0
   managed_volumes:
     description:
       - Whether new services get the label C(swarm.volumes=managed) if they have one replica or a volume for each slot.
@@ -293,7 +310,8 @@ options:
     version_added: 0.5.0
   wait_timeout:
     description:
-      - Seconds to wait for the host to enter or leave the cluster, and for a root rotation to complete.
+      - Seconds to wait for the host to enter or leave the cluster, and for a root rotation or a change of
+        O(encryption) to complete.
     type: int
     default: 60
 seealso:
@@ -312,6 +330,10 @@ EXAMPLES = r"""
     acme_contact: [ops@example.com]
     trusted_proxies: [10.77.0.0/28]
     managed_volumes: true
+
+- name: Encrypt all traffic between the hosts
+  swarm.cluster.swarm_cluster:
+    encryption: true
 
 - name: Join the cluster
   swarm.cluster.swarm_cluster:
@@ -353,16 +375,22 @@ actions:
   sample: [created a cluster at 10.77.0.11]
 """
 
+import contextlib
+
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
+from ansible_collections.swarm.cluster.plugins.module_utils import encryption, label_settings
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Place
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read
+from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import without_empty
 from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND, duration, format_duration, texts
+
+NOTICE = 25  # seconds until a host has told the managers of a newly installed wireguard-go
+TOO_OLD = "this host's agent is too old to encrypt all traffic; upgrade it with playbooks/upgrade.yml"
 
 
 def external_cas(wanted):
@@ -425,15 +453,7 @@ class Cluster(LocalNode):
             self.client.post("/swarm/unlock", {"UnlockKey": self.params["unlock_key"]})
         swarm = self.wait_while_pending()
         if self.state(swarm) == "inactive":
-            settings = plan(SETTINGS, self.params, {})
-            self.membership(
-                f"created a cluster at {self.params['advertise_addr'] or 'its only address'}", "active manager"
-            )
-            if not self.check:
-                self.client.post("/swarm/init", self._init_request(settings.wanted))
-                self.wait_for("active")
-                if any(self.params[name] is not None for name in (*label_settings.SETTINGS, *label_settings.SECRETS)):
-                    self._update(rotate=False)
+            self._create()
             return
         self.check_cluster(swarm)
         if not swarm.get("ControlAvailable"):
@@ -442,7 +462,9 @@ class Cluster(LocalNode):
                 "(swarm_node, role manager), or leave the cluster first"
             )
         self._warn_about_fixed_settings(swarm.get("Cluster") or {})
+        self._prepare_encryption()
         self._update(rotate=self.params["rotate_root"])
+        self._confirm_encryption()
         if self.params["rotate_root"] and not self.check:
             self._wait_for_root()
 
@@ -462,6 +484,69 @@ class Cluster(LocalNode):
             "cluster_id": (swarm.get("Cluster") or {}).get("ID", ""),
             "local_state": self.state(swarm),
         }
+
+    def _create(self):
+        spec = plan(SETTINGS, self.params, {}).wanted
+        encrypts = encryption.of_new_cluster(self.params["encryption"], self.params["host_addresses"])
+        if encrypts is not None:  # in the first request, so that no packet leaves in clear text
+            setting = label_settings.SETTINGS["encryption"]
+            spec["Labels"] = {setting.label: setting.text(encrypts), **(spec.get("Labels") or {})}
+            encrypts = spec["Labels"][setting.label] == "on"
+        kind = "an encrypted cluster" if encrypts else "a cluster"
+        self.membership(f"created {kind} at {self.params['advertise_addr'] or 'its only address'}", "active manager")
+        if self.check:
+            return
+        self.client.post("/swarm/init", self._init_request(spec))
+        self.wait_for("active")
+        if any(self.params[name] is not None for name in (*label_settings.SETTINGS, *label_settings.SECRETS)):
+            self._update(rotate=False)
+        self._confirm_encryption()
+
+    def _encryption_report(self):
+        """The report, or None if the agent is too old to have one."""
+        try:
+            return self.client.get(encryption.PATH)
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            return None
+
+    def _prepare_encryption(self):
+        """Fail before any change if encryption is wanted and a host cannot encrypt."""
+        if not self.params["encryption"]:
+            return
+        report = self._encryption_report()
+        refusal = report["Refusal"] if report else TOO_OLD
+        if refusal and self.check:  # the same play may install what is missing
+            self.warnings.append(refusal)
+        elif not report:
+            raise ClientError(refusal)
+        elif refusal:
+            with contextlib.suppress(TimedOut):  # the cluster then refuses the change itself
+                until(lambda: (not self.client.get(encryption.PATH)["Refusal"], ""), min(NOTICE, self.wait_timeout))
+
+    def _confirm_encryption(self):
+        """Wait until the hosts do what the option says, and warn about clear text on public addresses."""
+        chosen = self.params["encryption"]
+        if chosen is None and not self.params["host_addresses"]:
+            return
+        report = self._encryption_report()
+        if report is None:
+            if chosen is None and encryption.public(self.params["host_addresses"]):
+                self.warnings.append(f"containers' traffic crosses the internet in clear text: {TOO_OLD}")
+            return
+        if chosen is not None:
+            report["Setting"] = "on" if chosen else "off"  # check mode has not stored it
+        self.warnings += filter(None, [encryption.exposure(report, self.params["host_addresses"])])
+        if chosen is None or self.check or report["Settled"]:
+            self.warnings += report["Problems"]
+            return
+
+        def ask():
+            found = encryption.obstacles(self.client.get(encryption.PATH))
+            return not found, "; ".join(found)
+
+        self.wait_until(ask, f"encryption is not {report['Setting']} for all hosts")
 
     def _update(self, rotate):
         secrets = {
@@ -573,6 +658,7 @@ def main():
             "autolock": {"type": "bool"},
             "unlock_key": {"type": "str", "no_log": True},
             "labels": {"type": "dict"},
+            "host_addresses": {"type": "list", "elements": "str", "default": []},
             **label_settings.SPEC,
             "acme_eab_key": {"type": "str", "no_log": True},
             "acme_dns_options": {"type": "dict", "no_log": True},

@@ -1,0 +1,195 @@
+"""The cluster's encryption: who may ask for it, when it takes its next stage, and what each host really does (pure)."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
+from swarm_agent.model.base import api_name
+from swarm_agent.model.encryption import LABEL, OFF, ON, can_encrypt, is_public, wants_encryption
+from swarm_agent.model.encryption_stages import EncryptionStage, HostEncryption
+from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
+from swarm_agent.model.host_use import MEMBER
+from swarm_agent.model.objects import Cluster, Node
+from swarm_agent.model.specs import SwarmSpec
+from swarm_agent.store.view import Reader
+
+log = logging.getLogger(__name__)
+
+MAX_NAMES = 20  # hosts that one message names
+REMEDY = "install the package wireguard-go, or use a kernel with WireGuard"
+
+
+# --- the setting ------------------------------------------------------------------------------------------------------
+
+
+def check_value(labels: Mapping[str, str]) -> None:
+    """Raises InvalidArgument."""
+    if labels.get(LABEL, OFF) not in (ON, OFF):
+        raise InvalidArgument(f"label {LABEL}: {labels[LABEL]!r:.100} is neither {ON} nor {OFF}")
+
+
+def with_stored_setting(spec: SwarmSpec, stored: SwarmSpec) -> SwarmSpec:
+    """Keep encryption on if a client replaces the labels without naming it. Only the value `off` ends it."""
+    return replace(spec, labels={LABEL: ON, **spec.labels}) if wants_encryption(stored.labels) else spec
+
+
+def check_change(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
+    """Raise FailedPrecondition if the labels turn encryption on while a host cannot encrypt."""
+    if wants_encryption(labels) and not wants_encryption(stored) and (reason := _refusal(view.all(Node))):
+        raise FailedPrecondition(reason)
+
+
+def _refusal(nodes: Iterable[Node]) -> str:
+    unable = sorted(_name(node) + _excuse(node) for node in nodes if not can_encrypt(node))
+    return f"cannot turn encryption on, because {_listed(unable)} cannot encrypt: {REMEDY}" if unable else ""
+
+
+def _excuse(node: Node) -> str:
+    if node.status.state == "down":
+        return " (down; or remove the node)"
+    return "" if node.description.engine.plugins else " (its engine has not answered; try again)"
+
+
+def check_joining(view: Reader, lacking: str) -> None:
+    """Raise FailedPrecondition if the cluster needs WireGuard. `lacking`: why the joining host has none, or ""."""
+    cluster = view.cluster() or Cluster()
+    if lacking and (wants_encryption(cluster.spec.labels) or cluster.encryption.sends):
+        raise FailedPrecondition(f"the cluster encrypts the traffic between its hosts, but {lacking:.300}: {REMEDY}")
+
+
+def of_new_cluster(spec: SwarmSpec, address: str, lacking: str) -> SwarmSpec:
+    """The spec of a new cluster whose first host has this data path address. Raises FailedPrecondition."""
+    if lacking and wants_encryption(spec.labels):
+        raise FailedPrecondition(f"cannot create an encrypted cluster, because {lacking}: {REMEDY}")
+    if LABEL in spec.labels or not is_public(address):
+        return spec
+    if lacking:  # `docker swarm init` has no flag to decline encryption, so it must not fail
+        log.warning("the cluster will send clear text from the public address %s, because %s", address, lacking)
+        return spec
+    return replace(spec, labels={**spec.labels, LABEL: ON})
+
+
+# --- the stages -------------------------------------------------------------------------------------------------------
+
+
+def goal_of(cluster: Cluster) -> EncryptionStage:
+    return EncryptionStage.ON if wants_encryption(cluster.spec.labels) else EncryptionStage.OFF
+
+
+def next_stage(cluster: Cluster, nodes: Iterable[Node]) -> EncryptionStage:
+    """The stage that the hosts should be told now."""
+    goal = goal_of(cluster)
+    if cluster.encryption is goal or any(_holds_back(node, cluster.encryption, goal) for node in nodes):
+        return cluster.encryption
+    return cluster.encryption.towards(goal)
+
+
+def _holds_back(node: Node, stage: EncryptionStage, goal: EncryptionStage) -> bool:
+    """Whether the next stage would cut this host off. One that is down gets the current stage when it returns."""
+    if node.status.state == "down":
+        return False
+    told = node.description.encryption or HostEncryption()
+    if goal is EncryptionStage.OFF:  # a host whose WireGuard fails must not block the way out
+        return told.stage.rank > stage.rank and not told.problem
+    is_unproven = stage is EncryptionStage.PREPARED and bool(told.silent or told.problem)
+    return told.stage.rank < stage.rank or is_unproven
+
+
+# --- the report -------------------------------------------------------------------------------------------------------
+
+
+class EncryptionOfNode(msgspec.Struct, frozen=True, rename=api_name):
+    """`stage` is what the host last reported. It is "unknown" while the host is not ready."""
+
+    id: str
+    hostname: str
+    address: str
+    can_encrypt: bool
+    stage: str
+    driver: str
+
+
+class EncryptionReport(msgspec.Struct, frozen=True, rename=api_name):
+    """Body of GET /swarm-agent/v1/encryption."""
+
+    setting: str  # on, off, or "" if nobody has chosen
+    stage: EncryptionStage
+    settled: bool  # all hosts that are not down do what the setting says
+    nodes: list[EncryptionOfNode]
+    waiting_for: list[str]  # the names of the other hosts
+    problems: list[str]
+    warning: str  # about clear text on public addresses
+    refusal: str  # why encryption cannot be turned on
+
+
+def report(view: Reader) -> EncryptionReport:
+    """What the hosts have reported, beside the setting."""
+    cluster, nodes = view.cluster() or Cluster(), sorted(view.all(Node), key=_name)
+    goal, stage = goal_of(cluster), cluster.encryption
+    entries = [_entry(node) for node in nodes]
+    behind = [node for node, entry in zip(nodes, entries, strict=True) if entry.stage != stage]
+    waiting = [_name(node) for node in behind if node.status.state != "down"]
+    public = [f"{entry.hostname} ({entry.address})" for entry in entries if is_public(entry.address)]
+    is_exposed = bool(public) and len(nodes) > 1 and goal is EncryptionStage.OFF
+    return EncryptionReport(
+        setting=cluster.spec.labels.get(LABEL, ""),
+        stage=stage,
+        settled=stage is goal and not waiting,
+        nodes=entries,
+        waiting_for=waiting,
+        problems=sorted(f"{trouble.text}: {trouble.reason}" for trouble in troubles(view)),
+        warning=f"containers' traffic crosses the internet in clear text to {_listed(public)}" if is_exposed else "",
+        refusal=_refusal(nodes) if goal is EncryptionStage.OFF else "",
+    )
+
+
+def _entry(node: Node) -> EncryptionOfNode:
+    told = node.description.encryption or HostEncryption()
+    stage = told.stage if node.status.state == "ready" else "unknown"
+    return EncryptionOfNode(node.id, _name(node), _address(node), can_encrypt(node), stage, told.driver)
+
+
+class EncryptionTrouble(NamedTuple):
+    """What is wrong on one host. `reason` has the cause or the remedy."""
+
+    node_id: str
+    hostname: str
+    text: str
+    reason: str
+
+
+def troubles(view: Reader) -> Iterator[EncryptionTrouble]:
+    """The ready hosts that cannot encrypt, or cannot reach another host through WireGuard."""
+    nodes = view.all(Node)
+    port = ((view.cluster() or Cluster()).data_path_port or DEFAULT_DATA_PATH_PORT) + 1
+    for node in nodes:
+        told, name = node.description.encryption, _name(node)
+        if told is None or node.status.state != "ready":
+            continue
+        if told.problem:
+            yield EncryptionTrouble(node.id, name, f"{name} cannot encrypt", told.problem)
+        elif told.silent:
+            names = {_address(other): _name(other) for other in nodes}
+            others = ", ".join(names.get(address, address) for address in told.silent)
+            remedy = f"open {port}/udp between them, also in the provider's firewall"
+            yield EncryptionTrouble(node.id, name, f"{name} gets no answer from WireGuard on {others}", remedy)
+
+
+def _address(node: Node) -> str:
+    """The node's address on the data path."""
+    return next((use.subnet.partition("/")[0] for use in node.host_uses if use.kind == MEMBER), node.status.addr)
+
+
+def _name(node: Node) -> str:
+    return node.description.hostname or node.id
+
+
+def _listed(names: list[str]) -> str:
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(names[:MAX_NAMES]) + more

@@ -29,11 +29,18 @@ def load_image(host: Host) -> None:
 
 @functools.cache
 def _archive() -> str:
-    """The image's files. nginx is unpacked and not installed, because its package would start a server."""
+    with tempfile.TemporaryDirectory() as folder:
+        root = Path(folder) / "root"
+        unpack(root)
+        return shutil.make_archive(str(ROOT / ".cache" / "web-bench"), "tar", root)
+
+
+def unpack(root: Path) -> None:
+    """Write the image's files. nginx is unpacked and not installed, because its package would start a server."""
     if not shutil.which("wrk"):
         run(["sh", "-ec", "apt-get update -qq; apt-get install -y -qq --no-install-recommends wrk"], timeout=600)
     with tempfile.TemporaryDirectory() as folder:
-        packages, root = Path(folder), Path(folder) / "root"
+        packages = Path(folder)
         run(["sh", "-ec", "apt-get download -qq nginx; dpkg-deb --extract nginx_*.deb ."], cwd=packages, timeout=300)
         for name in ("bin", "etc", "var/lib/nginx"):
             (root / name).mkdir(parents=True)
@@ -44,7 +51,6 @@ def _archive() -> str:
         (root / "nginx.conf").write_text(_CONFIGURATION)
         (root / "etc/passwd").write_text("root:x:0:0::/:\n")
         (root / "etc/group").write_text("root:x:0:\n")
-        return shutil.make_archive(str(ROOT / ".cache" / "web-bench"), "tar", root)
 
 
 def measure(path: str, client: Callable[..., Result], address: str, *, keep_alive: bool) -> dict[str, float]:

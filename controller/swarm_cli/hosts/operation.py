@@ -10,7 +10,6 @@ import os
 import re
 import shlex
 import tempfile
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TextIO
@@ -25,6 +24,7 @@ from swarm_cli.target import find_target
 
 from . import playbook
 from .logins import Login, Logins
+from .pulse import Pulse
 from .report import Report, Result
 from .server import Server
 
@@ -52,14 +52,14 @@ class Operation:
         self.logins = Logins(folder)
         self.reached: dict[str, Login] = {}
         self._down: set[str] = set()
-        self._log, self._begun = log, time.monotonic()
+        self._log, self.pulse = log, Pulse(output)
 
     def play(self, name: str, *more: Path, **variables: Any) -> Report:
         """Run a playbook on the inventory and on `more` of them. A variable that is None keeps its value."""
         # Ansible looks for group_vars beside the real file.
         own = [self.cluster.inventory.resolve()] if self.cluster.inventory.exists() or not more else []
         given = {key: value for key, value in variables.items() if value is not None}
-        report = Report(self.output, self._log, self._begun)
+        report = Report(self.output, self._log, self.pulse)
         try:
             code = playbook.run(name, [*own, *more, *self._without_waiting()], given, self.logins, self.folder, report)
         finally:
@@ -89,7 +89,9 @@ class Operation:
     def log_in(self, servers: Iterable[Server], may_be_down: bool = False) -> None:
         """Open the connections that the playbooks will use."""
         for server in (it for it in servers if it.name not in self.reached):
-            if login := self.logins.open(server):
+            with self.pulse.during(f"Log in to {server}", may_ask=True):
+                login = self.logins.open(server)
+            if login:
                 self.reached[server.name] = login
             elif may_be_down:
                 self._down.add(server.name)

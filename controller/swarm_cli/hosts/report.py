@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-import sys
-import time
 from collections import deque
 from typing import Any, TextIO
 
-from swarm_cli.output import Output, harmless
+from swarm_cli.output import Output
+
+from .pulse import Pulse
 
 Result = dict[str, Any]
 
 _SOME_UNREACHABLE = 4  # Ansible's exit code, also for a file that it cannot read
+_ENDS = ("runner_on_ok", "runner_on_failed", "runner_on_skipped", "runner_on_unreachable")
+_SHOWN = 5  # hosts in a line of progress
 _ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready")  # the host that runs these modules is not the one concerned
 # The playbooks' advice, in this command's terms.
 _ADVICE = {
@@ -27,19 +27,20 @@ _ADVICE = {
 
 
 class Report:
-    """Prints a line for each task that changed hosts. A terminal also shows the task that runs.
+    """Prints a line for each task that changed hosts. The pulse also shows the task that runs.
 
     `facts` has what each host has set with `set_fact`. `nodes` and `services` are as last read.
     """
 
-    def __init__(self, output: Output, log: TextIO, begun: float) -> None:
-        self._output, self._log, self._begun = output, log, begun
+    def __init__(self, output: Output, log: TextIO, pulse: Pulse) -> None:
+        self._output, self._log, self._pulse = output, log, pulse
         self.pid = 0
         self.drained = ""  # the host that the playbook has left drained
         self.facts: dict[str, Result] = {}
         self.nodes: list[Result] = []
         self.services: list[Result] = []
         self._task = ""
+        self._busy: set[str] = set()  # the hosts that have begun the task and not ended it
         self._is_complete = False
         self._changed: list[str] = []
         self._failures: dict[tuple[str, str], list[str]] = {}
@@ -51,6 +52,10 @@ class Report:
         kind, data, text = event["event"], event.get("event_data", {}), event.get("stdout", "").replace("\r", "")
         if text:
             print(text, file=self._log, flush=True)
+        if kind == "runner_on_start":
+            self._busy.add(data["host"])
+        elif kind in _ENDS:
+            self._busy.discard(data["host"])
         if kind == "playbook_on_start":
             self.pid = event["pid"]
         elif kind == "playbook_on_stats":
@@ -87,23 +92,21 @@ class Report:
         elif module == "debug" and self._task != "Show the cluster":
             notes += result["msg"] if isinstance(result["msg"], list) else [result["msg"]]
         if notes:
-            _show_briefly("")
+            self._pulse.clear()
             self._output.warn(map(_in_own_terms, notes))
 
     def tick(self) -> None:
         """Show the running task."""
-        _show_briefly(self._task and f"{self._line()} ...")
+        hosts = ", ".join(sorted(self._busy)) if len(self._busy) <= _SHOWN else f"{len(self._busy)} hosts"
+        self._pulse.busy(f"{self._task or 'Start Ansible'}{hosts and f' ({hosts})'}")
 
     def end_task(self) -> None:
         """Print the task if it has changed a host."""
-        _show_briefly("")
+        self._pulse.clear()
         if self._changed:
             hosts = ", ".join(sorted(filter(None, self._changed)))
-            self._output.line(f"{self._line()} ({hosts})" if hosts else self._line())
-        self._task, self._changed = "", []
-
-    def _line(self) -> str:
-        return f"{time.monotonic() - self._begun:4.0f}s  {self._task}"
+            self._pulse.done(f"{self._task} ({hosts})" if hosts else self._task)
+        self._task, self._changed, self._busy = "", [], set()
 
     def failure(self, code: int, down: set[str]) -> str:
         """Return why the playbook failed, or "". It may do without the hosts that are known to be `down`."""
@@ -133,9 +136,3 @@ def _in_own_terms(text: str) -> str:
     for theirs, ours in _ADVICE.items():
         text = text.replace(theirs, ours)
     return text
-
-
-def _show_briefly(text: str) -> None:
-    """Replace the terminal's last line."""
-    if sys.stdout.isatty() and os.environ.get("TERM") != "dumb":
-        print(f"\r\x1b[2K{harmless(text)[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)

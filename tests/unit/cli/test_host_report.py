@@ -2,15 +2,31 @@
 
 import io
 
+from swarm_cli.hosts.pulse import Pulse
 from swarm_cli.hosts.report import Report
 from swarm_cli.output import Output
 
 
 def test_a_run_may_miss_a_dead_host_but_must_reach_its_end() -> None:
-    report = Report(Output(io.StringIO(), io.StringIO()), io.StringIO(), 0)
+    output = Output(io.StringIO(), io.StringIO())
+    report = Report(output, io.StringIO(), Pulse(output))
     result = {"unreachable": True, "msg": "no route"}
     report.take({"event": "runner_on_unreachable", "event_data": {"host": "one", "res": result}})
     assert "ended with code 4" in report.failure(4, down={"one"})
     report.take({"event": "playbook_on_stats"})
     assert report.failure(4, down={"one"}) == ""
     assert report.failure(4, down=set()) == "cannot reach one: no route"
+
+
+def test_without_a_terminal_a_long_task_is_named_every_ten_seconds_with_the_hosts_that_still_work() -> None:
+    out, now = io.TextIOWrapper(io.BytesIO(), "utf-8"), 0.0
+    output = Output(out, io.StringIO())
+    report = Report(output, io.StringIO(), Pulse(output, lambda: now))
+    report.take({"event": "playbook_on_task_start", "event_data": {"task": "Install the engine"}})
+    for kind, host in (("runner_on_start", "one"), ("runner_on_start", "two"), ("runner_on_skipped", "one")):
+        report.take({"event": kind, "event_data": {"host": host}})
+    while now < 20:
+        now += 0.5
+        report.tick()
+    out.seek(0)
+    assert out.read().splitlines() == ["   7s  Install the engine (two) ...", "  14s  Install the engine (two) ..."]

@@ -1,0 +1,75 @@
+"""Shows that a verb still works: in a terminal on one line that changes, elsewhere with a line now and then."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+
+from swarm_cli.output import Output, harmless
+
+SILENCE = 7  # seconds without a line; the rest of ten is for a busy machine
+_LOOK = 0.5  # seconds between two looks at the clock
+
+
+class Pulse:
+    """The progress lines of one verb. Each begins with the seconds since the verb began."""
+
+    def __init__(self, output: Output, clock: Callable[[], float] = time.monotonic) -> None:
+        self._output, self._clock = output, clock
+        self._begun = self._spoke = clock()
+
+    def done(self, text: str) -> None:
+        """Print a line that stays."""
+        self.clear()
+        self._output.line(self._timed(text))
+        self._spoke = self._clock()
+
+    def busy(self, text: str) -> None:
+        """Say what runs now. Call it about twice a second."""
+        if _is_terminal():
+            _replace_line(self._timed(f"{text} ..."))
+        elif self._clock() - self._spoke >= SILENCE:
+            self.done(f"{text} ...")
+
+    def clear(self) -> None:
+        """Free the terminal's last line for other output."""
+        if _is_terminal():
+            _replace_line("")
+
+    @contextlib.contextmanager
+    def during(self, text: str, may_ask: bool = False) -> Iterator[None]:
+        """Show progress while the caller blocks. With `may_ask`, it may put a question to the user's terminal."""
+        if may_ask and sys.stdin.isatty():  # a later line would hide the question
+            self.done(text)
+            yield
+            return
+        over = threading.Event()
+
+        def beat() -> None:
+            while not over.wait(_LOOK):
+                self.busy(text)
+
+        thread = threading.Thread(target=beat, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            over.set()
+            thread.join()
+            self.clear()
+
+    def _timed(self, text: str) -> str:
+        return f"{self._clock() - self._begun:4.0f}s  {text}"
+
+
+def _is_terminal() -> bool:
+    return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+
+
+def _replace_line(text: str) -> None:
+    print(f"\r\x1b[2K{harmless(text)[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)

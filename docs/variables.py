@@ -27,7 +27,7 @@ GROUPS = {
     "Agents": "agent unlock",
     "HTTPS": "router",
     "Certificates": "certificates",
-    "Membership": "cluster preflight",
+    "Membership": "cluster firewall preflight",
     "`drain.yml`, `remove_node.yml`": "node availability drain abandon drop",
     "`upgrade.yml`": "upgrade",
     "`backup.yml`, `restore.yml`": "backup restore snapshot",

@@ -27,6 +27,7 @@ all:
     # swarm_cluster_address: ""
     # swarm_cluster_ssh_address: ""
     # swarm_cluster_data_path_address: ""
+    # swarm_firewall: true
     # swarm_cluster_node_labels: {}
     # swarm_cluster_node_availability: ""
     # swarm_cluster_settings: {}

@@ -1,5 +1,5 @@
 ---
-# Adds hosts of the inventory that are not in a cluster yet. Existing nodes are only checked.
+# Adds hosts of the inventory that are not in a cluster yet. On existing nodes, only the firewall changes.
 #   ansible-playbook -i inventories/mine.yml playbooks/add_nodes.yml
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
@@ -10,6 +10,7 @@
   gather_facts: false
   roles:
     - role: preflight
+      preflight_leaves_address: true
   tasks:
     - name: Read the cluster membership of every host
       swarm.cluster.swarm_info:
@@ -28,6 +29,10 @@
         quiet: true
       run_once: true
       any_errors_fatal: true
+
+    - name: Prepare the paths between the hosts
+      ansible.builtin.import_role:
+        name: paths
 
 - name: Add new hosts to the cluster
   hosts: add_newcomers

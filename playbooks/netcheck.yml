@@ -12,55 +12,22 @@
   roles:
     - role: swarm
   vars:
-    netcheck_peers: >-
-      {{ dict(ansible_play_hosts | zip(ansible_play_hosts
-         | map('extract', hostvars, ['ansible_facts', 'swarm_host', 'address']))) }}
-    netcheck_reports: >-
-      {{ dict(ansible_play_hosts | zip(ansible_play_hosts
-         | map('extract', hostvars, ['netcheck_probed', 'report']))) }}
+    paths_all_pairs: true
   tasks:
-    - name: Check that Ansible has enough forks
-      ansible.builtin.assert:
-        that: ansible_forks >= ansible_play_hosts | length
-        fail_msg: "All hosts must run at the same time: set --forks to {{ ansible_play_hosts | length }} or more (now {{ ansible_forks }})."
-        quiet: true
-      run_once: true
-
     - name: Read the cluster address of each host
       swarm.cluster.swarm_host_facts:
         address: "{{ swarm_cluster_address }}"
-        reached_by: "{{ ansible_host | default('') }}"
-        alone: "{{ groups['managers'] | default([]) | union(groups['workers'] | default([])) | length == 1 }}"
+        reached_by: "{{ swarm_cluster_ssh_address or ansible_host | default('') }}"
+        data_path_address: "{{ swarm_cluster_data_path_address }}"
+        address_is_open: true
 
-    - name: Check that each host has an address
+    - name: Check that the host has an address
       ansible.builtin.assert:
-        that: netcheck_peers.values() | select | length == ansible_play_hosts | length
-        fail_msg: "These hosts have no known cluster address, so set their swarm_cluster_address: {{ netcheck_peers }}"
+        that: ansible_facts['swarm_host']['address'] | length > 0
+        fail_msg: "{{ {inventory_hostname: [ansible_facts['swarm_host']['address_finding']] | select} | swarm.cluster.findings_text }}"
         quiet: true
-      run_once: true
 
-    - name: Choose an id, so that late probes of another run do not count
-      ansible.builtin.set_fact:
-        netcheck_run: "{{ now(utc=true).timestamp() }}"
-      run_once: true
-
-    - name: Send and receive probes
-      swarm.cluster.swarm_netcheck:
-        name: "{{ inventory_hostname }}"
-        peers: "{{ netcheck_peers }}"
-        managers: "{{ groups['managers'] | default([]) }}"
-        run: "{{ netcheck_run }}"
-        wait_timeout: "{{ swarm_netcheck_timeout }}"
-      register: netcheck_probed
-
-    - name: Show the results
-      ansible.builtin.debug:
-        msg: "{{ netcheck_reports | swarm.cluster.netcheck_text(groups['managers'] | default([])) }}"
-      run_once: true
-
-    - name: Check that nothing is blocked
-      ansible.builtin.assert:
-        that: netcheck_reports | swarm.cluster.netcheck_findings(groups['managers'] | default([])) | length == 0
-        fail_msg: The network between the hosts blocks something that a cluster needs; see above.
-        quiet: true
-      run_once: true
+    - name: Check the paths
+      ansible.builtin.import_role:
+        name: paths
+        tasks_from: report

@@ -122,3 +122,36 @@
 
     - name: Show the cluster
       ansible.builtin.include_tasks: tasks/show_cluster.yml
+
+    - name: Note which nodes stay
+      ansible.builtin.add_host:
+        name: "{{ inventory_hostname }}"
+        groups: [remove_deleting]
+        remove_staying: "{{ shown_cluster.nodes | rejectattr('id', 'eq', remove_name) | map(attribute='address') | list }}"
+      changed_when: false
+
+- name: Close the firewalls to the removed host
+  hosts: "{{ 'managers:workers' if 'remove_deleting' in groups else 'all:!all' }}"
+  become: true
+  gather_facts: false
+  roles:
+    - role: swarm
+  vars:
+    remove_is_target: "{{ 'swarm_target' in group_names }}"
+    remove_has_left: "{{ remove_left is defined and not (remove_left is skipped or remove_left is unreachable) }}"
+  tasks:
+    - name: Close the firewall to the removed host
+      swarm.cluster.swarm_firewall:
+        state: "{{ 'absent' if remove_is_target else 'present' }}"
+        keep_only: "{{ hostvars[groups['remove_deleting'][0]].remove_staying }}"
+      when: swarm_firewall | bool and (remove_has_left or not remove_is_target)
+      ignore_errors: true  # the node is gone, and the warning says what is left to do
+      ignore_unreachable: true
+      register: remove_closed
+
+    - name: Warn about firewalls that may still be open
+      ansible.builtin.debug:
+        msg: >-
+          The firewall of {{ inventory_hostname }} may still admit the removed host. Run site.yml when
+          {{ inventory_hostname }} answers. {{ remove_closed.msg | default('') if remove_closed is not unreachable else '' }}
+      when: remove_closed is failed or remove_closed is unreachable

@@ -1,6 +1,6 @@
 ---
-# Removes the cluster: every host leaves it, and the agent and the router are removed. Engines and volumes stay,
-# and so do the backups that the hosts keep.
+# Removes the cluster: every host leaves it, and the agent, the router and their firewall rules are removed.
+# Engines and volumes stay, and so do the backups that the hosts keep.
 #   ansible-playbook playbooks/reset.yml -e swarm_reset_confirm=yes
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
@@ -42,3 +42,7 @@
         home: "{{ swarm_agent_home }}"
         state_dir: "{{ swarm_state_dir }}"
         context: "{{ swarm_engine_context }}"
+
+    - name: Remove the cluster's rules from the firewall
+      swarm.cluster.swarm_firewall:
+        state: absent

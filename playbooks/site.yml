@@ -12,7 +12,12 @@
   gather_facts: false
   roles:
     - role: preflight
+      preflight_leaves_address: >-
+        {{ ansible_run_tags | intersect(['all', 'cluster', 'paths']) | length > 0
+           and ansible_skip_tags | intersect(['cluster', 'paths']) | length == 0 }}
       tags: [always, preflight]
+    - role: paths
+      tags: [cluster, paths]
     - role: engine
       tags: [engine]
     # Without this tag, the roles preflight and agent do the same work, with fewer tasks.

@@ -193,7 +193,7 @@ def test_it_works_beside_a_firewall_and_another_keepalived_and_gives_all_back(la
         eventually(lambda: only_holder(lab) is not host, WAIT)
 
         site(user, "", "--limit", host.name)
-        assert host.exec("bash", "-c", f"{TRACES}; ufw status | grep 224", check=False).out == ""
+        assert host.exec("bash", "-c", f"{TRACES}; ufw status | grep -F 224.0.0.", check=False).out == ""
         assert holders(lab, theirs) == [host.name]
     finally:
         host.exec("systemctl stop keepalived; rm /etc/keepalived/keepalived.conf; ufw --force reset")

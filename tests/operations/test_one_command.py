@@ -2,9 +2,9 @@
 
 The command comes from a wheel, and its next version from a git URL. The tests are the steps of one story.
 
-    host1   root, by its address
+    host1   root, by its address; ufw is active
     host2   a user whose sudo needs a password, on another port
-    host3   a user with free sudo, by a name from ~/.ssh/config; the host has two addresses
+    host3   a user with free sudo, by a name from ~/.ssh/config; it has two addresses, and nftables drops by default
 """
 
 from __future__ import annotations
@@ -59,7 +59,22 @@ chpasswd
 OTHER_PORT = r"printf 'Port 22\nPort 2222\n' >/etc/ssh/sshd_config.d/ports.conf && systemctl restart ssh"
 FREE_SUDO = "echo 'keeper ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/keeper"
 SECOND_ADDRESS = "ip link add eth9 up type bridge && ip address add 192.168.199.3/24 dev eth9"
+UFW = "ufw allow 22 && ufw logging off && ufw --force enable"
+NFTABLES = """
+table inet own {
+    chain in {
+        type filter hook input priority 0; policy drop;
+        ct state established,related accept; iif lo accept; tcp dport 22 accept;
+    }
+    chain on {
+        type filter hook forward priority 0; policy drop;
+    }
+}
+"""
+PROVIDER = "table netdev provider {{ chain in {{ type filter hook ingress device eth0 priority 0; {} drop; }}; }}"
 UNDO = """
+nft delete table inet own; nft delete table netdev provider
+if ufw status | grep -qw active; then ufw --force reset; systemctl reset-failed docker; systemctl restart docker; fi
 userdel --force --remove keeper; rm -f /etc/sudoers.d/keeper; ip link delete eth9
 rm /etc/ssh/sshd_config.d/ports.conf && systemctl restart ssh
 """
@@ -69,8 +84,10 @@ def strip(lab: Lab) -> None:
     """Leave the hosts without a cluster, an agent or anything of this story."""
     lab.restore()
     play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
+    left = [host.exec("{ ufw show added; nft list table inet own; } | grep swarm", check=False).out for host in lab]
     for host in lab:
-        host.exec(UNDO, check=False)
+        host.exec(UNDO, check=False, timeout=300)
+    assert not any(left)
 
 
 def prepare(lab: Lab, laptop: Laptop) -> None:
@@ -78,6 +95,8 @@ def prepare(lab: Lab, laptop: Laptop) -> None:
     second, third = lab.host("host2"), lab.host("host3")
     second.exec(USER + OTHER_PORT, stdin=f"keeper:{PASSWORD}\n")
     third.exec(f"{USER}{FREE_SUDO} && {SECOND_ADDRESS}", stdin="keeper:another\n")
+    lab.host("host1").exec(UFW)
+    third.exec("nft -f -", stdin=NFTABLES)
     laptop.create()
     laptop.install_wheel()
     laptop.write(".ssh/lab", lab.home.key.read_text(), "600")
@@ -124,6 +143,17 @@ def test_init_asks_its_questions_and_stops_at_ctrl_c(laptop: Laptop, lab: Lab) -
     eventually(lambda: laptop.processes() == [])
 
 
+def test_a_port_that_the_provider_closes_is_named_before_any_host_joins(laptop: Laptop, lab: Lab) -> None:
+    second = lab.host("host2")
+    second.exec("nft -f -", stdin=PROVIDER.format("udp dport 4789"))
+    done = laptop.run(f"ANSIBLE_BECOME_PASSWORD_FILE=~/password {init(lab)}", code=1)
+    second.exec("nft delete table netdev provider")
+    assert f"host2 ({second.address}) does not get 4789/udp from host1, host3" in done.err
+    assert done.err.count("fix: ") == 1 and "provider's firewall" in done.err
+    assert "Wait for the probes of the other hosts" in done.out
+    assert lab.host("host1").exec("test -e /var/lib/swarm-agent/state.json", check=False).code == 1
+
+
 def test_the_same_command_finishes_with_the_users_variables(laptop: Laptop, lab: Lab) -> None:
     laptop.run(f"sed -i '/^  vars:/a\\    swarm_cluster_node_labels: {{rack: a}}  # my note' {INVENTORY}")
     terminal = laptop.terminal(init(lab))
@@ -135,6 +165,12 @@ def test_the_same_command_finishes_with_the_users_variables(laptop: Laptop, lab:
     assert hosts(laptop, "role") == dict.fromkeys(("host1", "host2", "host3"), "manager")
     assert list(hosts(laptop, "labels").values()) == [{"rack": "a", "swarm.http.router": "true"}] * 3
     laptop.variables["ANSIBLE_BECOME_PASSWORD_FILE"] = str(laptop.home / "password")
+
+
+def test_the_rules_return_after_a_reload_of_the_firewall(laptop: Laptop, lab: Lab) -> None:
+    third = lab.host("host3")
+    third.exec("nft -f -", stdin=f"delete table inet own\n{NFTABLES}")
+    eventually(lambda: lab.host("host1").address in third.exec("nft list table inet own").out, timeout=60)
 
 
 def test_a_second_init_leaves_a_running_cluster_alone(laptop: Laptop) -> None:
@@ -254,8 +290,13 @@ def test_a_host_is_added_and_a_running_one_removed(laptop: Laptop, lab: Lab) -> 
     first = lab.host("host1")
     first.start()
     eventually(lambda: first.docker("swarm leave --force", check=False, timeout=120).code == 0, timeout=180)
-    laptop.run(f"swarm host add root@{first.address}")
+    first.exec("nft -f -", stdin=PROVIDER.format("tcp dport 443"))
+    added = laptop.run(f"swarm host add root@{first.address}")
+    assert f"does not reach the router of host1 at {first.address}: 443/tcp (no answer)" in added.err
     laptop.run("swarm host rm host2")
+    for host, listing in ((first, "ufw show added"), (lab.host("host3"), "nft list table inet own")):
+        rules = host.exec(listing).out
+        assert {it.name for it in lab if it.address in rules} == {"host1", "host3"} - {host.name}
     assert hosts(laptop, "role") == {"host1": "worker", "host3": "manager"}
     assert laptop.run("swarm cluster ls --json").json[0]["managers"] == ["ssh://third"]
     assert "Swarm: inactive" in lab.host("host2").docker("info").out

@@ -77,7 +77,7 @@ def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first)
         assert first.exec(f"curl -sk -m 3 https{url}", check=False).code == 28  # a timeout
         assert play("site.yml", "--limit", "host2", *ON).changed["host2"] == 0
         play("site.yml", "--limit", "host2")
-        assert second.exec("ufw show added").out == rules
+        assert second.exec("ufw show added | grep -v swarm-cluster").out == rules
     finally:
         second.exec("ufw --force reset && systemctl reset-failed docker && systemctl restart docker", timeout=300)
 

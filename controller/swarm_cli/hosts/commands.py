@@ -9,6 +9,7 @@ from swarm_cli.arguments import Commands, add_drop_writes, add_format, add_verb,
 from . import joining, listing, maintenance, remembered
 
 _ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
+_NO_FIREWALL = "open no port in these servers' own firewalls"
 
 
 def add_commands(commands: Commands) -> None:
@@ -19,6 +20,7 @@ def add_commands(commands: Commands) -> None:
     init.add_argument("--no-router", action="store_true", help="leave the ports 80 and 443 free")
     init.add_argument("--router-address", metavar="IP", help="a free address that moves to a working router")
     init.add_argument("--encryption", choices=("on", "off"), help="between hosts (default: on if an address is public)")
+    init.add_argument("--no-firewall", action="store_true", help=_NO_FIREWALL)
     init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
 
     _add_host_verbs(_group(commands, "host", "list, add, drain and remove hosts"))
@@ -38,6 +40,7 @@ def _add_host_verbs(verbs: Commands) -> None:
     add = _with_playbook(add_verb(verbs, "add", joining.add, "add servers to the cluster"))
     add.add_argument("addresses", nargs="+", metavar="SERVER", help=_ADDRESS)
     add.add_argument("--manager", dest="as_manager", action="store_true", help="add managers instead of workers")
+    add.add_argument("--no-firewall", action="store_true", help=_NO_FIREWALL)
     drain = add_verb(verbs, "drain", maintenance.drain, "move a host's tasks and volumes to the others")
     activate = add_verb(verbs, "activate", maintenance.activate, "let a drained host run tasks again")
     remove = add_verb(verbs, "rm", maintenance.remove, "remove a running or dead host")

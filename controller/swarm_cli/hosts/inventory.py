@@ -13,6 +13,8 @@ from typing import Any
 
 import yaml
 
+FIREWALL_VARIABLES = ("swarm_firewall", "swarm_router_firewall")
+
 _NEW = """\
 ---
 # The hosts and settings of a cluster, as an Ansible inventory. After a change, run: swarm init --cluster {name}
@@ -20,7 +22,7 @@ _NEW = """\
 all:
   vars:
     swarm_router: {router}  # whether the hosts serve HTTP and HTTPS on the ports 80 and 443
-{address}    ansible_python_interpreter: auto_silent
+{address}{firewall}    ansible_python_interpreter: auto_silent
 
 # Use an odd number of managers: three tolerate one failure, five tolerate two.
 managers:
@@ -31,13 +33,14 @@ workers:
 """
 
 
-def new(name: str, router: bool, address: str | None = None) -> str:
+def new(name: str, router: bool, address: str | None = None, firewall: bool = True) -> str:
     """Return an inventory without hosts."""
     line = f"    swarm_router_address: {address}  # it moves to a router that works\n" if address else ""
-    return _NEW.format(name=name, address=line, router=str(router).lower())
+    closed = "" if firewall else "".join(f"    {variable}: false\n" for variable in FIREWALL_VARIABLES)
+    return _NEW.format(name=name, address=line, firewall=closed, router=str(router).lower())
 
 
-def with_host(text: str, group: str, name: str, variables: Mapping[str, str | int]) -> str:
+def with_host(text: str, group: str, name: str, variables: Mapping[str, str | int | bool]) -> str:
     """Add a host to the end of a group. Raises ValueError."""
     text = text if text.endswith("\n") else f"{text}\n"
     entry: dict[str, Any] = {name: dict(variables)}

@@ -10,6 +10,7 @@ import argparse
 import json
 import os
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from swarm_cli import clusters
 from swarm_cli.clusters import Cluster
 from swarm_cli.output import Output
 
-from . import inventory, remembered
+from . import inventory, remembered, routers
 from .listing import show_nodes
 from .operation import Operation, chosen, operate
 from .server import Server, inventory_name, parse
@@ -60,8 +61,11 @@ def init(
     with operate(cluster, output, "setting up the hosts") as operation:
         if exists:
             servers = _same_servers(operation, typed, bool(managers), no_router)
+            if options.no_firewall:
+                _refuse_opening(operation, servers)
         else:
-            servers, _named = _enter(operation, inventory.new(cluster.name, not no_router, router_address), typed)
+            text = inventory.new(cluster.name, not no_router, router_address, not options.no_firewall)
+            servers, _named = _enter(operation, text, typed)
         if inventory_only:
             output.line(f"Edit {cluster.inventory}, then run: swarm init --cluster {cluster.name}")
             return
@@ -72,10 +76,18 @@ def init(
         operation.remember(servers)
         show_nodes(nodes, output)
         operation.warn_of_unlisted(nodes)
-    output.heading(f"The cluster {cluster.name} is ready. Run `swarm deploy` in the folder of a compose file.")
+        problems = _ask_routers(operation, servers)
+    if problems:
+        output.heading(f"The cluster {cluster.name} runs, but visitors may not reach its sites.")
+    else:
+        output.heading(f"The cluster {cluster.name} is ready. Run `swarm deploy` in the folder of a compose file.")
     output.line(f"Its inventory is {cluster.inventory}")
     if not cluster.managers:
         remembered.use(cluster.name, output)
+    if problems and not cluster.managers:  # an older cluster may admit only a load balancer, and scripts rely on it
+        advice = "Then run the same command again. If only a load balancer is to reach the routers, nothing is wrong."
+        raise ClientError("\n".join([*problems, advice]))
+    output.warn(problems)
 
 
 def add(addresses: list[str], as_manager: bool, options: argparse.Namespace, output: Output) -> None:
@@ -85,7 +97,10 @@ def add(addresses: list[str], as_manager: bool, options: argparse.Namespace, out
     """
     typed = [replace(parse(text), is_manager=as_manager) for text in addresses]
     with operate(chosen(options), output, f"adding {', '.join(map(str, typed))}") as operation:
-        servers, added = _enter(operation, operation.text(), typed)
+        own = dict.fromkeys(inventory.FIREWALL_VARIABLES, False) if options.no_firewall else {}
+        servers, added = _enter(operation, operation.text(), typed, own)
+        if options.no_firewall:
+            _refuse_opening(operation, added)
         operation.log_in(servers, may_be_down=True)
         operation.refuse_downgrade(servers)
         nodes = operation.play("add_nodes", add_unfinished=[server.name for server in added]).nodes
@@ -95,6 +110,25 @@ def add(addresses: list[str], as_manager: bool, options: argparse.Namespace, out
         _grant_access(operation, added)
         operation.remember(servers)
         show_nodes(nodes, output)
+        output.warn(_ask_routers(operation, added))
+
+
+def _ask_routers(operation: Operation, servers: list[Server]) -> list[str]:
+    """Return which routers this machine does not reach."""
+    with operation.pulse.during("Ask the routers from this machine"):
+        answers = routers.ask(servers)
+    operation.output.warn(answers.notes)
+    return answers.problems
+
+
+def _refuse_opening(operation: Operation, servers: list[Server]) -> None:
+    """--no-firewall changes no entry that the inventory already has."""
+    facts = operation.play("describe").facts
+    if names := [server.name for server in servers if facts[server.name]["described"]["firewall"]]:
+        raise ClientError(
+            f"the inventory already has {', '.join(names)}, so --no-firewall has no effect. Set "
+            f"{' and '.join(inventory.FIREWALL_VARIABLES)} to false in {operation.cluster.inventory}."
+        )
 
 
 def _cluster_to_set_up(options: argparse.Namespace, has_servers: bool) -> Cluster:
@@ -158,8 +192,13 @@ def _known(asked: Server, servers: list[Server]) -> Server | None:
     return next(filter(asked.means, servers), None)
 
 
-def _enter(operation: Operation, text: str, typed: list[Server]) -> tuple[list[Server], list[Server]]:
-    """Log in to the typed servers and write the new ones into the inventory. Returns all hosts, and the typed ones."""
+def _enter(
+    operation: Operation, text: str, typed: list[Server], own: Mapping[str, bool] | None = None
+) -> tuple[list[Server], list[Server]]:
+    """Log in to the typed servers and write the new ones into the inventory, each with the variables `own`.
+
+    Returns all hosts, and the typed ones.
+    """
     servers, asked, draft = _describe(operation, typed)
     new = {server: given for server, given in zip(asked, typed, strict=True) if not _known(server, servers)}
     named = []
@@ -185,8 +224,9 @@ def _enter(operation: Operation, text: str, typed: list[Server]) -> tuple[list[S
         user = "root" if login.user == "root" else given.user
         # A server with several addresses needs to know which one a name or a NAT address stands for.
         hint = {"swarm_cluster_ssh_address": login.address} if login.address not in ("", server.address) else {}
+        variables = {**replace(given, user=user).variables(), **hint, **(own or {})}
         try:
-            text = inventory.with_host(text, server.group, name, {**replace(given, user=user).variables(), **hint})
+            text = inventory.with_host(text, server.group, name, variables)
         except ValueError as error:
             raise ClientError(
                 f"cannot edit {operation.cluster.inventory}: {error}. Add {server} to the group {server.group} "

@@ -30,7 +30,8 @@
 
 - name: Create the cluster or update its settings
   swarm.cluster.swarm_cluster:
-    advertise_addr: "{{ hostvars[cluster_plan.seed]['ansible_facts']['swarm_host']['address'] | default(omit) }}"
+    advertise_addr: >-
+      {{ paths_plan.chosen[cluster_plan.seed] | default(hostvars[cluster_plan.seed]['ansible_facts']['swarm_host']['address']) | default(omit) }}
     data_path_addr: "{{ hostvars[cluster_plan.seed]['ansible_facts']['swarm_host']['data_path_address'] | default(omit, true) }}"
     default_addr_pool: "{{ swarm_cluster_settings.default_addr_pool | default(swarm_cluster_address_pools) }}"
     subnet_size: "{{ swarm_cluster_settings.subnet_size | default(swarm_cluster_subnet_size) }}"

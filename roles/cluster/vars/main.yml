@@ -13,7 +13,7 @@ cluster_data_paths: >-
   {% set found = [] %}
   {%- for host in ansible_play_hosts %}
   {%- set facts = hostvars[host]['ansible_facts']['swarm_host'] | default({}) %}
-  {%- set _ = found.append(facts.data_path_address | default('') or facts.address | default('')) %}
+  {%- set _ = found.append(facts.data_path_address | default('') or paths_plan.chosen[host] | default(facts.address) | default('')) %}
   {%- endfor %}{{ found | select | list }}
 
 # Your own root certificate and its key, or "".

@@ -12,7 +12,7 @@
 - name: Join as a manager
   swarm.cluster.swarm_cluster:
     state: joined
-    advertise_addr: "{{ ansible_facts['swarm_host']['address'] }}"
+    advertise_addr: "{{ node_address }}"
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.manager }}"
     remote_addrs: "{{ node_managers }}"
@@ -28,7 +28,7 @@
 - name: Join as a worker
   swarm.cluster.swarm_cluster:
     state: joined
-    advertise_addr: "{{ ansible_facts['swarm_host']['address'] }}"
+    advertise_addr: "{{ node_address }}"
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.worker }}"
     remote_addrs: "{{ node_managers }}"

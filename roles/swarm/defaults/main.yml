@@ -47,6 +47,7 @@ swarm_cluster_address: >-
      else "" }}
 swarm_cluster_ssh_address: ""
 swarm_cluster_data_path_address: ""
+swarm_firewall: true
 swarm_cluster_node_labels: >-
   {{ cluster_node_labels if q("ansible.builtin.varnames", "^cluster_node_labels$")
      else {} }}

@@ -100,8 +100,8 @@ swarm_variables:
     default: ""
   swarm_router_firewall:
     description: >-
-      Whether to open a router's ports 80 and 443 in ufw and in firewalld's default zone. A port that has a rule is left
-      alone. It also admits VRRP for C(swarm_router_address).
+      Whether to open a router's ports 80 and 443 in ufw, in firewalld's default zone and, with C(swarm_firewall), in
+      iptables and nftables. A port that has a rule is left alone. It also admits VRRP for C(swarm_router_address).
     type: bool
     default: true
   swarm_router_notice:
@@ -139,8 +139,8 @@ swarm_variables:
   swarm_cluster_address:
     old_name: cluster_address
     description: >-
-      Address or interface that other hosts use to reach a host. Empty means C(ansible_host), or the host's only private
-      address if C(ansible_host) is public.
+      Address or interface that other hosts use to reach a host. Empty means one that their probes reach, and a private one
+      before a public one. A member keeps its address.
     type: str
     default: ""
   swarm_cluster_ssh_address:
@@ -155,6 +155,12 @@ swarm_variables:
       host joins.
     type: str
     default: ""
+  swarm_firewall:
+    description: >-
+      Whether to open the cluster's ports to its hosts in a host's ufw, firewalld, iptables or nftables. With C(false),
+      its rules stay as they are.
+    type: bool
+    default: true
   swarm_cluster_node_labels:
     old_name: cluster_node_labels
     description: "Labels to add to a host's node, such as C({disk: ssd})."
@@ -212,7 +218,9 @@ swarm_variables:
     default: 180
   swarm_preflight_accept:
     old_name: preflight_accept
-    description: Preflight checks whose findings are ignored, such as C([memory, clock]).
+    description: >-
+      Preflight checks whose findings are ignored, such as C([memory, clock]).
+      C(paths) and C(nat) let hosts join in spite of lost probes.
     type: list
     elements: str
     default: []

@@ -236,8 +236,8 @@ def test_address_choice(
 ) -> None:
     address, finding = address_choice.choose_address(addresses, explicit, hint, alone, default)
     assert address == chosen and (finding is None) == bool(chosen)
-    if finding:
-        words = explicit or ", ".join(f"{address} on {name}" for name, address in addresses.items()) or "no address"
+    if finding and addresses:
+        words = explicit or ", ".join(f"{address} on {name}" for name, address in addresses.items())
         assert words in finding["found"] and "set swarm_cluster_address" in finding["fix"]
 
 

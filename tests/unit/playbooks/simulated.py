@@ -26,6 +26,8 @@ FACTS: dict[str, Any] = {
     "platform": "3.11/x86_64",
     "user": "root",
     "login_user": "root",
+    "default_route_address": "",
+    "filters": [],
 }
 
 
@@ -58,12 +60,38 @@ def nodes() -> list[dict[str, Any]]:
 
 def swarm_host_facts(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """Facts with the address that the real module would choose."""
-    address, problem = address_choice.choose_address(
-        host["addresses"], arguments["address"], arguments["reached_by"], arguments["alone"]
-    )
-    facts = {**FACTS, **host["facts"], "hostname": host["hostname"], "address": address}
+    addresses, hint = host["addresses"], arguments["reached_by"]
+    takes_any = arguments.get("alone") or arguments.get("address_is_open")
+    address, problem = address_choice.choose_address(addresses, arguments["address"], hint, bool(takes_any))
+    facts = {**FACTS, **host["facts"], "hostname": host["hostname"], "address": address, "addresses": addresses}
+    candidates = [address] if arguments["address"] else address_choice.by_preference(addresses.values(), hint, ())
+    listed = nodes() if host["role"] == "manager" else []
+    member = {"address": address, "data_path": address, "nodes": listed} if host["node"] else {}
+    facts |= {"address_candidates": candidates, "reached_by": hint, "membership": member}
     facts["data_path_address"] = arguments["data_path_address"]
     return {"ansible_facts": {"swarm_host": {**facts, "findings": [problem] if problem else []}}}
+
+
+def swarm_netcheck(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """Report that all probes arrive, but for the kinds in the host's `lost` and the addresses in its `unreached`."""
+    if arguments["step"] == "start":
+        save(name, {**host, "probing": arguments})
+        return {}
+    asked = host["probing"]
+    if "candidates" in asked:
+        own = set(asked["candidates"][name]) - set(host.get("unreached", ()))
+        return {
+            "report": {"arrived": [[it, mine] for its in asked["candidates"].values() for it in its for mine in own]}
+        }
+    peers = {peer: address for peer, address in asked["peers"].items() if peer != name}
+    arrived = {kind: kind not in host.get("lost", ()) for kind in ("gossip", "vxlan", "encrypted")}
+    report = {
+        "name": name, "address": asked["peers"][name], "machine_id": name, "mtu": 1500, "encrypted": asked["encrypted"],
+        "heard": {peer: {**arrived, "mtu": 1500, "sources": [address]} for peer, address in peers.items()},
+        "on_link": dict.fromkeys(peers, host.get("on_link", [])),
+        "tcp": {peer: {"2377": "open", "7946": "open"} for peer in (*peers, *asked["absent"])},
+    }  # fmt: skip
+    return {"report": report}
 
 
 def swarm_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
@@ -124,7 +152,7 @@ ANSWERS = {
     function.__name__: function
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
-        swarm_volume_info,
+        swarm_volume_info, swarm_netcheck,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

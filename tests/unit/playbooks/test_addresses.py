@@ -32,6 +32,16 @@ def test_a_private_address_is_preferred_to_the_public_one_that_ansible_uses(flee
     assert founded["arguments"]["advertise_addr"] == "10.1.0.7" and "public address" not in done.text, done.text
 
 
+def test_hosts_take_the_addresses_that_the_others_reach(fleet: Fleet) -> None:
+    guests = {"addresses": {"eth0": "8.8.4.4", "lxdbr0": "10.9.0.1"}, "unreached": ["10.9.0.1"]}
+    fleet.add("node1", inventory={"ansible_host": "8.8.4.4"}, **guests)
+    fleet.add("node2", "workers", addresses={"wg0": "10.8.0.2", "eth0": "8.8.8.8"}, unreached=["10.8.0.2"])
+    done = fleet.play("site.yml", "--tags", "cluster")
+    assert [call["arguments"]["advertise_addr"] for call in fleet.calls("swarm_cluster")] == ["8.8.4.4", "8.8.8.8"], (
+        done
+    )
+
+
 def test_a_public_address_causes_a_warning_unless_the_data_path_is_private(fleet: Fleet) -> None:
     path = {"swarm_cluster_data_path_address": "10.1.0.7"}
     fleet.add("node1", addresses=PUBLIC, inventory={"swarm_cluster_address": "8.8.4.4"})

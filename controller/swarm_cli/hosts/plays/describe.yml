@@ -12,6 +12,7 @@
         described:
           manager: "{{ 'managers' in group_names }}"
           router: "{{ own.swarm_router | default(false) | bool }}"
+          firewall: "{{ own.swarm_firewall | default(true) | bool }}"
           connection: "{{ own.ansible_connection | default('ssh') }}"
           address: "{{ own.ansible_ssh_host | default(own.ansible_host) | default(inventory_hostname) }}"
           user: "{{ own.ansible_ssh_user | default(own.ansible_user) | default('', true) }}"

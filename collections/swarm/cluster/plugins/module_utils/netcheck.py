@@ -14,7 +14,8 @@ import json
 import struct
 
 MANAGER_PORT, GOSSIP_PORT, VXLAN_PORT = 2377, 7946, 4789
-WIREGUARD_PORT = 4790  # only for encrypted networks
+WIREGUARD_PORT = 4790  # only for encryption
+PORTS = {"manager": MANAGER_PORT, "gossip": GOSSIP_PORT, "vxlan": VXLAN_PORT, "encrypted": WIREGUARD_PORT}
 MAGIC = b"swarm-netcheck1 "
 # A network identifier that no cluster allocates, so that a kernel with VXLAN devices drops the probe.
 PROBE_VNI = 0xFFFFFE
@@ -25,6 +26,18 @@ MTU_SIZES = (9000, 8951, 8500, 1500, 1492, 1480, 1460, 1450, 1440, 1420, 1400, 1
 # IP, UDP, VXLAN and the inner Ethernet header.
 VXLAN_COST = 50
 ALLOWED_SKEW = 1.0  # seconds
+
+
+def ports_with(given):
+    """All ports, given those that differ from the defaults. Raises ValueError."""
+    ports = dict(PORTS)
+    for kind, port in given.items():
+        if kind not in ("manager", "gossip", "vxlan"):
+            raise ValueError(f"ports has the keys manager, gossip and vxlan, but not {kind}")
+        if not str(port).isdecimal() or not 1 < int(port) < 65535:
+            raise ValueError(f"ports: {port!r} is not a port for {kind}")
+        ports[kind] = int(port)
+    return {**ports, "encrypted": ports["vxlan"] + 1}
 
 
 def datagram(message, size=0):
@@ -47,7 +60,7 @@ def parse(packet):
     length = (packet[0] & 15) * 4
     port = int.from_bytes(packet[length + 2 : length + 4], "big")
     payload = packet[length + 8 :]
-    if port == VXLAN_PORT and payload[:1] == b"\x08" and payload[4:7] == PROBE_VNI.to_bytes(3, "big"):
+    if payload[:1] == b"\x08" and payload[4:7] == PROBE_VNI.to_bytes(3, "big"):
         payload = payload[22:]
     if not payload.startswith(MAGIC):
         return None
@@ -59,9 +72,9 @@ def parse(packet):
         return None
 
 
-def tcp_ports(name, managers):
+def tcp_ports(name, managers, ports=PORTS):
     """The TCP ports of a host that other hosts must reach."""
-    return [MANAGER_PORT, GOSSIP_PORT] if name in managers else [GOSSIP_PORT]
+    return [ports["manager"], ports["gossip"]] if name in managers else [ports["gossip"]]
 
 
 def skew(one, other):
@@ -77,10 +90,20 @@ def skew(one, other):
 def blocked_ports(source, target, managers):
     """List the ports on which the source's probes did not reach the target, as port/protocol."""
     heard = target["heard"].get(source["name"], {})
-    tcp = source["tcp"].get(target["name"], {})
-    lost = [f"{port}/tcp" for port in tcp_ports(target["name"], managers) if tcp.get(str(port)) != "open"]
-    lost += [] if heard.get("gossip") else [f"{GOSSIP_PORT}/udp"]
-    return lost + ([] if heard.get("vxlan") else [f"{VXLAN_PORT}/udp"])
+    tcp, ports = source["tcp"].get(target["name"], {}), target.get("ports", PORTS)
+    lost = [f"{port}/tcp" for port in tcp_ports(target["name"], managers, ports) if tcp.get(str(port)) != "open"]
+    return lost + [f"{ports[kind]}/udp" for kind in udp_kinds(target.get("encrypted")) if not heard.get(kind)]
+
+
+def udp_kinds(encrypted):
+    """The kinds of datagrams that must arrive. An encrypted cluster sends VXLAN only inside WireGuard."""
+    return ("gossip", "encrypted" if encrypted else "vxlan")
+
+
+def translated(source, target):
+    """The addresses other than its own from which the source's probes reached the target."""
+    seen = target["heard"].get(source["name"], {}).get("sources", [])
+    return sorted(set(seen) - {source["address"], source.get("data_path")})
 
 
 def usable_mtu(source, target):
@@ -114,7 +137,7 @@ def evaluate(reports, managers):
                     "on both: systemctl enable --now systemd-timesyncd, or another time service")  # fmt: skip
     for source in names:
         for target in names:
-            if source == target:
+            if target not in reports[source]["tcp"]:  # the host itself, or no peer of it
                 continue
             sender, receiver = reports[source], reports[target]
             lost = blocked_ports(sender, receiver, managers)
@@ -124,7 +147,7 @@ def evaluate(reports, managers):
                 ports, fro = ", ".join(lost), sender["address"]
                 add("ports", [source, target], f"from {source} to {target}: {found}",
                     f"allow {ports} from {fro} on {target} and in every firewall on the path")  # fmt: skip
-            seen = sorted(set(receiver["heard"].get(source, {}).get("sources", [])) - {sender["address"]})
+            seen = translated(sender, receiver)
             if seen:
                 add("address", [source, target],
                     f"{target} sees {source} as {', '.join(seen)}, not as {sender['address']}",
@@ -165,6 +188,7 @@ def notes(reports):
         for source in reports
         for target in reports
         if source != target
+        and not reports[target].get("encrypted")
         # If the gossip probes are lost too, a finding already covers this pair.
         and reports[target]["heard"].get(source, {}).get("gossip")
         and not reports[target]["heard"][source].get("encrypted")

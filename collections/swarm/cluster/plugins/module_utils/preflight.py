@@ -146,7 +146,7 @@ def host_findings(facts, ports):
     found += engine_findings(facts) + software_findings(facts)
     for protocol, port in ports:
         holder = facts["listening"].get(f"{port}/{protocol}")
-        if holder and holder != "swarm-agent":
+        if holder and holder not in ("swarm-agent", "swarm-netcheck"):  # the latter is left by an interrupted run
             fix = f"stop {holder}, or change its port: ss -lnp sport = :{port}"
             found.append(finding("port", f"{port}/{protocol} is in use by {holder}", "a free port", fix))
     if facts["memory"] < MIN_MEMORY:

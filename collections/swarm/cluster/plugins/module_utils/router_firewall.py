@@ -25,7 +25,7 @@ _FIREWALLD_STOPPED = 252
 Command = list[str]
 
 
-def _lists(port: int, text: str) -> bool:
+def lists_port(port: int, text: str) -> bool:
     """Whether a text such as "22,80,8000:8100" or "80-443" includes the port."""
     spans = re.findall(r"(\d+)(?:[:-](\d+))?", text)
     return any(int(first) <= port <= int(last or first) for first, last in spans)
@@ -34,7 +34,7 @@ def _lists(port: int, text: str) -> bool:
 def without_ufw_rule(rules: str) -> list[int]:
     """The router's ports that no incoming rule names. `rules` is the text of ufw's user.rules."""
     named = re.findall(r"^### tuple ### (?!route)\S+ (?:tcp|any) (\S+) .* in(?:_\S+)?(?: comment=\w*)?$", rules, re.M)
-    return [port for port in PORTS if not _lists(port, ",".join(named))]
+    return [port for port in PORTS if not lists_port(port, ",".join(named))]
 
 
 def without_firewalld_rule(zone: str) -> list[int]:
@@ -44,7 +44,9 @@ def without_firewalld_rule(zone: str) -> list[int]:
     services = " ".join(re.findall(r"^\s*services:(.*)", zone, re.M) + re.findall(r'service name="(.*?)"', zone))
     ports = re.findall(r"([\d-]+)/tcp", " ".join(re.findall(r"^\s*ports:(.*)", zone, re.M)))
     ports += re.findall(r' port port="([\d-]+)" protocol="tcp"', zone)
-    return [port for port, name in PORTS.items() if name not in services.split() and not _lists(port, ",".join(ports))]
+    return [
+        port for port, name in PORTS.items() if name not in services.split() and not lists_port(port, ",".join(ports))
+    ]
 
 
 def _has_ufw(module: Any) -> bool:

@@ -21,7 +21,7 @@ extends_documentation_fragment:
 options:
   address:
     description:
-      - Address or interface to use for the cluster. If empty, the module detects it.
+      - Address or interface to use for the cluster. If empty, the module detects it, and a member keeps its address.
     type: str
     default: ""
   reached_by:
@@ -41,6 +41,12 @@ options:
       - Whether this is the only host. A single host can use any of its addresses.
     type: bool
     default: false
+  address_is_open:
+    description:
+      - Whether the role C(paths) will choose between several addresses, so that they are no finding.
+    type: bool
+    default: false
+    version_added: 0.7.0
   manager:
     description:
       - Whether the host becomes a manager, which needs port 2377.
@@ -122,6 +128,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     address_choice,
     engineconfig,
+    host_paths,
     hostfacts,
     preflight,
     router_address,
@@ -141,6 +148,7 @@ def main():
             "reached_by": {"type": "str", "default": ""},
             "data_path_address": {"type": "str", "default": ""},
             "alone": {"type": "bool", "default": False},
+            "address_is_open": {"type": "bool", "default": False},
             "manager": {"type": "bool", "default": False},
             "router": {"type": "bool", "default": False},
             "router_address": {"type": "str", "default": ""},
@@ -151,13 +159,8 @@ def main():
     )
     ports = PORTS + (MANAGER_PORTS if module.params["manager"] else [])
     facts = hostfacts.gather(ports, module.params["controller_time"], Client)
-    facts["address"], facts["address_finding"] = address_choice.choose_address(
-        facts["addresses"],
-        module.params["address"],
-        module.params["reached_by"],
-        module.params["alone"],
-        facts["default_route_address"],
-    )
+    takes_any = module.params["alone"] or module.params["address_is_open"]
+    facts.update(host_paths.gather(facts, module.params["address"], module.params["reached_by"], takes_any))
     facts["data_path_address"], wrong = "", None
     if module.params["data_path_address"]:
         facts["data_path_address"], wrong = address_choice.choose_address(

@@ -1,0 +1,75 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The facts of a host that decide its paths to other hosts: its addresses, its membership and its packet filters."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import address_choice, firewall_hosts, hostfacts
+from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
+
+Json = dict[str, Any]
+
+_CONFIG = "/etc/swarm-agent/agent.toml"
+_TUNNELS = ("wireguard", "tun", "ipip", "gre", "dummy")
+_TO_GUESTS = ("veth", "tun", "dummy")
+_PATIENCE = 5  # seconds for the list of nodes; a manager without a quorum may not answer
+
+
+def unwired_links(links: list[Json]) -> set[str]:
+    """The tunnels, and the bridges that lead only to guests. `links` is the output of `ip -j -d link`."""
+    kinds = {link["ifname"]: link.get("linkinfo", {}).get("info_kind", "") for link in links}
+    wired_bridges = {link.get("master") for link in links if kinds[link["ifname"]] not in _TO_GUESTS}
+    return {
+        name for name, kind in kinds.items() if kind in _TUNNELS or (kind == "bridge" and name not in wired_bridges)
+    }
+
+
+def _setting(name: str, default: str) -> str:
+    found = re.search(rf"""^{name} *= *["'](.*)["']""", hostfacts.contents(_CONFIG), re.MULTILINE)
+    return found[1] if found else default
+
+
+def membership() -> Json:
+    """The addresses that this host has in its cluster, and the nodes if it can list them. Empty outside a cluster."""
+    path = os.path.join(_setting("state_dir", "/var/lib/swarm-agent"), "state.json")
+    try:
+        state = json.loads(hostfacts.contents(path))
+    except ValueError:  # no state, or a damaged one, which the agent reports
+        return {}
+    if state.get("clone") or not state.get("advertise"):
+        return {}
+    found = {"address": state["advertise"], "data_path": state.get("data_path") or state["advertise"], "nodes": []}
+    found["was_own"] = state.get("advertise_own", False)  # if not, the user has named an address of a NAT
+    # An encrypted cluster routes the VXLAN port into WireGuard.
+    found["rerouted_ports"] = [int(it) for it in re.findall(r" dport (\d+)", hostfacts.run(["ip", "rule"])[1])]
+    if state.get("role") == "manager":
+        with contextlib.suppress(ClientError):
+            found["nodes"] = [node_summary(it) for it in Client(_setting("socket", SOCKET), _PATIENCE).get("/nodes")]
+    return found
+
+
+def gather(facts: Json, explicit: str, hint: str, takes_any: bool) -> Json:
+    """The facts to add to those of `hostfacts`. With `takes_any`, several addresses are no finding."""
+    addresses, member = facts["addresses"], membership()
+    links = unwired_links(hostfacts.ip_list("-d", "link"))
+    unwired = [address for name, address in addresses.items() if name.partition(":")[0] in links]
+    fixed = explicit or (member["address"] if member.get("address") in addresses.values() else "")
+    address, finding = address_choice.choose_address(
+        addresses, fixed, hint, takes_any, facts["default_route_address"], unwired=unwired
+    )
+    return {
+        "address": address,
+        "address_finding": finding,
+        "address_candidates": [address] if fixed else address_choice.by_preference(addresses.values(), hint, unwired),
+        "reached_by": hint,
+        "membership": member,
+        "filters": firewall_hosts.names(),
+    }

@@ -1,0 +1,112 @@
+"""The cluster's rules in a host's packet filter. Plain rule sets are real ones, in a network namespace."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    firewall_chains,
+    firewall_firewalld,
+    firewall_keeper,
+    firewall_ufw,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes, merged_hosts
+
+WISHES = Wishes(["192.0.2.2"], {"tcp": [2377, 7946], "udp": [4789]}, [80, 443], "224.0.0.170")
+Shell = Callable[[str], str]
+
+
+@pytest.fixture
+def shell(monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
+    """Runs commands in a new network namespace, where the code under test also reads the rules."""
+    if os.geteuid() or not (shutil.which("nft") and shutil.which("iptables")):
+        pytest.skip("needs root, nft and iptables")
+    hold = ["unshare", "--net", "sh", "-c", "echo; read -r _"]
+    with subprocess.Popen(hold, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout and holder.stdout.readline()
+        enter, run = ["nsenter", f"--net=/proc/{holder.pid}/ns/net"], firewall_chains.run
+        monkeypatch.setattr(firewall_chains, "run", lambda command: run([*enter, *command]))
+        yield lambda text: subprocess.check_output([*enter, "sh", "-ec", text], text=True)
+
+
+def table(*rules: str, base: str = "input priority 0; policy accept", more: str = "") -> str:
+    body = "\n".join(rules)
+    return f"nft -f - <<'END'\ntable inet own {{\n{more}\nchain in {{\ntype filter hook {base};\n{body}\n}}\n}}\nEND\n"
+
+
+def closing() -> list[str]:
+    listing = firewall_chains.iptables_listing()
+    chains = firewall_chains.find_nft_chains(bool(listing))
+    return ["iptables"] * firewall_chains.iptables_turns_away(listing) + [chain.hook for chain in chains]
+
+
+@pytest.mark.parametrize(
+    ("rules", "found"),
+    [
+        ("iptables -A INPUT -j REJECT --reject-with icmp-host-prohibited", ["iptables"]),
+        ("iptables -P INPUT DROP", ["iptables"]),
+        ("iptables -N last; iptables -A last -m state --state NEW -j DROP; iptables -A INPUT -j last", ["iptables"]),
+        ("iptables -A INPUT -s 192.0.2.9 -j DROP; iptables -P FORWARD DROP", []),
+        ("iptables -A INPUT -m conntrack --ctstate INVALID -j DROP", []),
+        (table(base="input priority 0; policy drop"), ["input"]),
+        (table('counter log prefix "no way" reject with icmpx type admin-prohibited'), ["input"]),
+        (table('iifname "eth0" jump last', more="chain last {\nreject\n}"), ["input"]),
+        (table("drop", base="forward priority 0"), ["forward"]),
+        (table('iifname "virbr0" reject', base="forward priority 0"), []),
+        (table("udp dport 4789 drop", "ct state invalid drop"), []),
+    ],
+)
+def test_only_a_rule_set_that_turns_everything_away_gets_rules(shell: Shell, rules: str, found: list[str]) -> None:
+    shell(rules)
+    assert closing() == found
+
+
+def test_the_script_adds_its_rules_once_and_leaves_the_operators_as_they_were(shell: Shell, tmp_path: Path) -> None:
+    shell("iptables -N SWARM-NAMES; iptables -A INPUT -j SWARM-NAMES; iptables -A INPUT -p tcp --dport 22 -j ACCEPT")
+    shell("iptables -A INPUT -s 192.0.2.9 -p tcp --dport 443 -j ACCEPT; iptables -A INPUT -j REJECT")
+    more = (
+        "set web {\ntype inet_service; elements = { 80 }\n}\nchain on {\ntype filter hook forward priority 0; drop\n}"
+    )
+    shell(table("ip saddr 192.0.2.9 tcp dport @web accept", "reject", more=more))
+    rules, script = "iptables -S; nft -s list table inet own", tmp_path / "firewall.sh"
+    before, chains = shell(rules), firewall_chains.find_nft_chains(True)
+    script.write_text(firewall_keeper.script(WISHES, True, chains))
+
+    added = shell(f"sh {script} add; {rules}")
+    assert shell(f"sh {script} add; {rules}") == added
+    assert firewall_keeper.script(WISHES, True, chains) == script.read_text()
+    assert shell("iptables -S INPUT").splitlines()[1:3] == ["-A INPUT -j SWARM-NAMES", "-A INPUT -j swarm-hosts"]
+    own = shell("iptables -S swarm-hosts")
+    assert "-s 192.0.2.2/32 -p tcp -m multiport --dports 2377,7946 -j ACCEPT" in own
+    assert "--dport 80 " in own and "443" not in own
+    own = shell("nft list chain inet own swarm_input")
+    assert "ip saddr 192.0.2.2 udp dport 4789 accept" in own and 'iifname "swseal" accept' in own
+    assert "tcp dport 443 " in own and "dport 80 " not in own
+    assert "jump swarm_forward" in added
+
+    assert shell(f"sh {script} remove; {rules}") == before
+
+
+def test_ufw_loses_only_our_rules_and_keeps_an_equal_one_of_the_operator() -> None:
+    ours = f" comment={b'swarm-cluster'.hex()}"
+    rules = [("tcp 2377,7946", "192.0.2.2", ""), ("udp 4789", "192.0.2.3", ours), ("udp 4789", "192.0.2.4", "")]
+    text = "".join(f"### tuple ### allow {ports} 0.0.0.0/0 any {source} in{note}\n" for ports, source, note in rules)
+    assert firewall_ufw.changes(text, WISHES) == ([("192.0.2.2", "udp", "4789")], [("192.0.2.3", "udp", "4789")])
+
+
+def test_firewalld_gets_rules_in_the_zones_that_filter() -> None:
+    zones = {"block": "%%REJECT%%", "docker (active)": "ACCEPT", "internal (active)": "default", "public": "default"}
+    listing = "".join(f"{name}\n  target: {target}\n  rich rules: \n\n" for name, target in zones.items())
+    wanted = firewall_firewalld.wanted_rules(firewall_firewalld.zones_of(listing), "public", WISHES)
+    assert {zone: len(rules) for zone, rules in wanted.items()} == {"internal": 3, "public": 3}
+
+
+def test_a_host_that_does_not_answer_keeps_its_data_path() -> None:
+    known = {"192.0.2.2": "10.0.0.2", "192.0.2.3": "192.0.2.3"}
+    assert merged_hosts(known, {"192.0.2.2": None}, purge=True) == {"192.0.2.2": "10.0.0.2"}
+    assert merged_hosts(known, {"192.0.2.2": None}, purge=False) == known

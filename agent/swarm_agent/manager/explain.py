@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from swarm_agent.model.checks import PROGRESS, meaning_of, reason_for, worded
+from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, worded
 from swarm_agent.model.explanation import Explanation, HistoryStep, NodeVerdict
 from swarm_agent.model.extensions import CRON, dependencies, schedule
 from swarm_agent.model.objects import Node, Service, Task
@@ -73,8 +73,8 @@ def _faults(facts: ClusterFacts, node_ids: Iterable[str], tasks: Iterable[Task])
     """The failed checks of these hosts. Those of progress count only for these tasks."""
     names = {task.name for task in tasks}
     found = []
-    for node in (facts.nodes[id_] for id_ in sorted(set(node_ids)) if not node_is_lost(facts.nodes.get(id_))):
-        for fault in node.faults:
+    for node in (facts.nodes[id_] for id_ in sorted(set(node_ids)) if id_ in facts.nodes):
+        for fault in causes_of_silence(node) if node_is_lost(node) else node.faults:
             is_stale = bool(fault.peer) and node_is_lost(facts.nodes.get(fault.peer))
             if not is_stale and (fault.check != PROGRESS or fault.subject in names):
                 hosts = facts.host(node.id), facts.host(fault.peer)

@@ -17,6 +17,7 @@ from .words import one_line
 
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
 LINK, DATA_PORT, LARGE_PACKETS = "link", "port", "mtu"  # of the paths between hosts
+PYTHON = "python"  # its fault also counts on a lost host, whose silence it explains
 CLOCK, REPORT = "clock", "report"  # the leader runs these two
 
 STALLED_AFTER = 180  # seconds without progress after which a task is a problem
@@ -90,6 +91,10 @@ MEANINGS = {
         "repair the network between them, or lower the MTU of both hosts' interfaces to what it carries. "
         "The playbook netcheck.yml measures that",
     ),
+    PYTHON: Meaning(
+        "the agent of {host} has lost its Python, and cannot start again",
+        "an upgrade of the distribution does that. Run `swarm upgrade` or the playbook upgrade.yml",
+    ),
     CLOCK: Meaning(
         "the clock of {host} differs",
         "schedules and certificates depend on it. Compare `timedatectl` on the hosts, and turn on time synchronization",
@@ -108,6 +113,11 @@ _UNKNOWN = Meaning("{host} fails its check of the {check}", "its agent is newer 
 
 def meaning_of(fault: Fault) -> Meaning:
     return _UNTESTED if fault.untested else MEANINGS.get(fault.check, _UNKNOWN)
+
+
+def causes_of_silence(node: Node) -> list[Fault]:
+    """The faults that still count after a host is lost."""
+    return [fault for fault in node.faults if fault.check == PYTHON]
 
 
 def effect_on(node: Node) -> Effect:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_agent.manager.predicates import is_unfit, node_is_lost
-from swarm_agent.model.checks import PROGRESS, meaning_of, reason_for, worded
+from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, worded
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.store.view import Reader
 
@@ -20,7 +20,7 @@ def current(view: Reader, own: OwnFaults | None = None) -> Iterator[tuple[Node, 
     disk explains stalled tasks."""
     own = own or {}
     for node in sorted((node for node in view.all(Node) if node.faults or node.id in own), key=_name):
-        for fault in () if node_is_lost(node) else (*node.faults, *own.get(node.id, ())):
+        for fault in causes_of_silence(node) if node_is_lost(node) else (*node.faults, *own.get(node.id, ())):
             names_lost_host = bool(fault.peer) and node_is_lost(view.get(Node, fault.peer))
             if not names_lost_host and not (fault.check == PROGRESS and is_unfit(node)):
                 yield node, fault

@@ -95,6 +95,8 @@ agent_page_unit: |
   ExecStart={{ swarm_agent_home }}/current/bin/swarmctl ui --listen {{ swarm_agent_page }}
   Restart=always
   RestartSec=2s
+  # The agent's Python is gone.
+  RestartPreventExitStatus=78
   MemoryMax=256M
   # Holds a self-signed certificate if /etc/swarm-agent has none.
   StateDirectory=swarm-page

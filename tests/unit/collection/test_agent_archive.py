@@ -11,6 +11,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home
 
 from agent import package
@@ -167,3 +168,20 @@ def test_every_dependency_is_locked_with_hashes_at_its_pinned_version() -> None:
     assert text.count("==") == len(entries) and all(
         f"{entry}\n    --hash=sha256:" in text for entry in entries.values()
     )
+
+
+@pytest.mark.parametrize("successor", ["", "#!/bin/sh\necho Python 3.99.0\n"])
+def test_an_agent_without_its_python_says_so_and_is_installed_again(tmp_path: Path, successor: str) -> None:
+    home, archive = Home(Module(), str(tmp_path / "home")), str(tiny(tmp_path, "def main(): pass"))
+    home.install("swarm-agent-1", archive)
+    folder = tmp_path / "home" / "swarm-agent-1"
+    assert agent_python.problem(str(folder)) == ""
+    (folder / "bin" / "python").unlink()
+    if successor:
+        (folder / "bin" / "python").write_text(successor)
+        (folder / "bin" / "python").chmod(0o755)
+    done = subprocess.run([folder / "bin" / "swarm-agent"], capture_output=True, text=True)
+    assert done.returncode == agent_python.EXIT_CODE and f"its Python {VERSION} is gone" in done.stderr
+    assert agent_python.problem(str(folder)) == done.stderr.strip() and not home.has("swarm-agent-1")
+    home.install("swarm-agent-1", archive)
+    assert home.has("swarm-agent-1")

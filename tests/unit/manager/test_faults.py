@@ -96,6 +96,16 @@ def test_two_hosts_that_name_each_other_are_one_problem_until_one_is_down():
     simulate(scenario)
 
 
+def test_a_lost_python_stays_a_problem_while_its_host_is_down():
+    async def scenario(world):
+        await connect(world, "a", CheckReport(faults=[HUNG, Fault(check="python")]))
+        await world.change(Node, "a", status=NodeStatus(state="down"))
+        [problem] = problems(world)
+        assert "has lost its Python" in problem.text and "swarm upgrade" in problem.reason
+
+    simulate(scenario)
+
+
 def test_a_report_is_bounded_and_its_texts_stay_text():
     async def scenario(world):
         many = [Fault(f"c{n % 100}", subject=f"{n}{{host}}", detail="\x1b[2J{0}\n" + "x" * 999) for n in range(3000)]

@@ -19,6 +19,7 @@ import re
 import shlex
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = "swarm-agent.service"
@@ -26,7 +27,6 @@ SOCKET_UNIT = "swarm-agent.socket"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 SOCKET_FILE = f"/etc/systemd/system/{SOCKET_UNIT}"
 DROP_IN_FILE = f"{UNIT_FILE}.d/socket.conf"
-NEEDRESTART_FILE = "/etc/needrestart/conf.d/swarm-agent.conf"
 ACTIVATION = "lib/python*/site-packages/swarm_agent/activation.py"
 """Exists in the folder of each version that takes its socket from systemd."""
 
@@ -62,12 +62,9 @@ After={socket_unit}
 [Service]
 # An agent of an older release binds the socket itself.
 ExecStartPre=/bin/sh -c {script}
+# The agent's Python is gone. `systemctl status` keeps showing that, and the next client tries again.
+RestartPreventExitStatus={no_python}
 {access}"""
-
-NEEDRESTART_TEXT = r"""# Written by the module swarm_agent.
-# With autolock, a restarted manager waits for its unlock key. So needrestart reports the agent but leaves it running.
-$nrconf{override_rc}{qr(^swarm-agent\.service$)} = 0;
-"""
 
 
 def files(unit: str, home: str, path: str, group: str, writable: list[str]) -> dict[str, str]:
@@ -76,9 +73,12 @@ def files(unit: str, home: str, path: str, group: str, writable: list[str]) -> d
     `unit` is the service's text. `path` and `group` describe the socket. The agent may write the `writable` folders.
     """
     script = f"test -e {shlex.quote(home)}/current/{ACTIVATION} || rm -f {shlex.quote(path)}"
+    drop_in = DROP_IN_TEXT.format(
+        socket_unit=SOCKET_UNIT, script=_argument(script), no_python=agent_python.EXIT_CODE, access=_access(writable)
+    )
     return {
         UNIT_FILE: unit.rstrip("\n") + "\n",
-        DROP_IN_FILE: DROP_IN_TEXT.format(socket_unit=SOCKET_UNIT, script=_argument(script), access=_access(writable)),
+        DROP_IN_FILE: drop_in,
         SOCKET_FILE: SOCKET_TEXT.format(
             path=path.replace("%", "%%"), quoted_path=_argument(path), group=_argument(group or "root")
         ),

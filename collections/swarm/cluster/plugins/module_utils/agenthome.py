@@ -15,6 +15,9 @@ import sys
 import tarfile
 import tempfile
 
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+
 COMMANDS = ("swarm-agent", "swarmctl")
 MARKER = ".complete"
 SCRIPT = """#!{python}
@@ -41,8 +44,9 @@ class Home:
             return ""
 
     def has(self, version):
-        """Whether the version is completely installed. `install` writes the marker file last."""
-        return os.path.exists(os.path.join(self.path, version, MARKER))
+        """Whether the version is completely installed and still has its Python. `install` writes the marker last."""
+        folder = os.path.join(self.path, version)
+        return os.path.exists(os.path.join(folder, MARKER)) and not agent_python.problem(folder)
 
     def install(self, version, archive, checksum=None):
         """Create the version's virtual environment from its archive, without pip or a package index.
@@ -58,18 +62,17 @@ class Home:
         target = os.path.join(self.path, version)
         os.makedirs(self.path, mode=0o755, exist_ok=True)
         shutil.rmtree(target, ignore_errors=True)
-        self.module.run_command([sys.executable, "-m", "venv", "--without-pip", target], check_rc=True)
+        self.module.run_command([agent_python.interpreter(), "-m", "venv", "--without-pip", target], check_rc=True)
         packages = glob.glob(os.path.join(target, "lib", "python*", "site-packages"))
         self._unpack(archive, packages[0])
         commands = self._entry_points(packages[0])
         if not commands:
             self.module.fail_json(msg=f"{archive} contains no agent; build it again with agent/package.py")
+        interpreter = os.path.join(target, "bin", "python")
         for name, (module, function) in commands.items():
-            path = os.path.join(target, "bin", name)
-            interpreter = os.path.join(target, "bin", "python")
-            with open(path, "w") as script:
-                script.write(SCRIPT.format(python=interpreter, module=module, function=function))
-            os.chmod(path, 0o755)
+            program = os.path.join(target, "libexec", name)
+            write_atomically(program, SCRIPT.format(python=interpreter, module=module, function=function), 0o755)
+            write_atomically(os.path.join(target, "bin", name), agent_python.launcher(interpreter, program), 0o755)
         self._compile(os.path.join(target, "bin", "python"), packages[0])
         self._try(os.path.join(target, "bin", COMMANDS[0]))
         with open(os.path.join(target, MARKER), "w"):

@@ -1,13 +1,15 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The programs that move and back up volumes. A cluster works without them, so a failed installation only warns."""
+"""The programs that move and back up volumes, and wireguard-go. A cluster works without them, so a failed installation
+only warns."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
 
 
@@ -42,6 +44,23 @@ def ensure(module: Any, names: Sequence[str]) -> list[str]:
         else:
             actions.append(f"installed the program {name}")
     return actions
+
+
+def ensure_wireguard(module: Any) -> list[str]:
+    """Install wireguard-go if the kernel lacks WireGuard and the distribution has it. Returns the actions.
+
+    Most clusters on such hosts need no encryption, so only a failed installation warns."""
+    packages = Packages(module)
+    if not packages.manager or any(map(module.get_bin_path, hostfacts.WIREGUARD_PROGRAMS)) or hostfacts.has_wireguard():
+        return []
+    if not module.check_mode:
+        packages.refresh(optional=True)
+    if not packages.candidate("wireguard-go"):
+        return []
+    if not module.check_mode and (error := packages.install({"wireguard-go": ""}, optional=True)):
+        module.warn(f"wireguard-go is missing, so this host cannot be in an encrypted cluster. {error}")
+        return []
+    return ["installed the program wireguard-go"]
 
 
 def _install(packages: Packages, name: str, check: bool) -> str:

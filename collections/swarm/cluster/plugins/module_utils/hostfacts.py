@@ -93,15 +93,23 @@ def default_route_address():
         return probe.getsockname()[0]
 
 
+def trial(*command):
+    """Whether a command succeeds in a network namespace of its own."""
+    return run(["unshare", "--net", *command])[0] == 0
+
+
+def known(module):
+    """Whether the kernel has loaded a module, or could load it."""
+    return os.path.isdir(f"/sys/module/{module}") or run(["modprobe", "--dry-run", "--quiet", module])[0] == 0
+
+
+def has_wireguard():
+    """Whether the kernel has WireGuard."""
+    return os.path.isdir("/sys/module/wireguard") or trial("ip", "link", "add", "t0", "type", "wireguard")
+
+
 def kernel_features():
     """Which parts of the data plane the kernel has."""
-
-    def trial(*command):
-        return run(["unshare", "--net", *command])[0] == 0
-
-    def known(module):
-        return os.path.isdir(f"/sys/module/{module}") or run(["modprobe", "--dry-run", "--quiet", module])[0] == 0
-
     return {
         "bridge": known("bridge") or trial("ip", "link", "add", "t0", "type", "bridge"),
         "vxlan": known("vxlan") or trial("ip", "link", "add", "t0", "type", "vxlan", "id", "1", "dstport", "4789"),
@@ -244,6 +252,7 @@ def gather(ports, controller_time, client_class):
         **engine_facts(client_class),
         **other_software(),
         "agent": os.path.exists(AGENT),
+        "wireguard": has_wireguard(),
         "feature_level": feature_level.of_cluster(),
         "package_manager": package_manager(),
     }

@@ -19,6 +19,9 @@ description:
     in a cluster, the module waits until the host is back in the cluster.
   - The unit C(swarm-agent.socket) holds the agent's socket, so containers that mount it keep it through restarts.
   - The new version checks the settings before the running agent is touched.
+  - A version whose Python is gone from the host is installed again.
+  - It installs wireguard-go if the kernel lacks WireGuard and the distribution has that package.
+  - It keeps needrestart from restarting the agent, the router, the floating address and the engine.
   - A version below the feature level of the host's cluster is refused.
   - A manager with autolock is unlocked after its restart, with the key that it told before.
 version_added: 0.1.0
@@ -215,6 +218,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     contexts,
     data_tools,
     feature_level,
+    needrestart,
     router_address,
     router_host,
 )
@@ -318,7 +322,7 @@ def remove(module, home, units):
     actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
     if state["enabled"]:
         actions.append(f"disabled {SERVICE}")
-    written = [agent_units.UNIT_FILE, agent_units.SOCKET_FILE, agent_units.DROP_IN_FILE, agent_units.NEEDRESTART_FILE]
+    written = [agent_units.UNIT_FILE, agent_units.SOCKET_FILE, agent_units.DROP_IN_FILE, *needrestart.FILES]
     files = [*written, module.params["config"], setting(module, "socket", SOCKET), *home.commands()]
     folders = [home.path, module.params["state_dir"]]
     gone = [path for path in (*files, *folders) if path and os.path.lexists(path)]
@@ -336,7 +340,7 @@ def remove(module, home, units):
             shutil.rmtree(path)
         elif os.path.lexists(path):  # an agent that binds its socket removes it
             os.unlink(path)
-    for path in {agent_units.DROP_IN_FILE, agent_units.NEEDRESTART_FILE}.intersection(gone):
+    for path in {agent_units.DROP_IN_FILE, *needrestart.FILES}.intersection(gone):
         with contextlib.suppress(OSError):  # not empty
             os.removedirs(os.path.dirname(path))
     if actions:
@@ -361,7 +365,7 @@ class Installation:
             params["unit"], home.path, socket, setting(module, "socket_group", "docker"), writable
         )
         self.files = [self.config, *(TextFile(path, text, 0o644) for path, text in texts.items())]
-        self.needrestart = TextFile(agent_units.NEEDRESTART_FILE, agent_units.NEEDRESTART_TEXT, 0o644)
+        self.needrestart = [TextFile(path, text, mode) for path, (text, mode) in needrestart.FILES.items()]
         self.folders = [path for path in dict.fromkeys([*own, params["state_dir"]]) if path and not os.path.isdir(path)]
         self.page = PageUnit(module, params["page_unit"])
         state, previous = units.service.state(), home.current()
@@ -387,9 +391,9 @@ class Installation:
         previous = self.found.previous
         actions = [*self.plan.actions, *self.page.plan(previous != self.version)]
         actions += [f"created {path}" for path in self.folders]
-        actions += [f"wrote {self.needrestart.path}"] if self.needrestart.differs else []
+        actions += [f"wrote {file.path}" for file in self.needrestart if file.differs]
         diff = [{"before": file.found, "after": file.text, "before_header": file.path, "after_header": file.path}
-                for file in (*self.files, self.needrestart) if file.differs]  # fmt: skip
+                for file in (*self.files, *self.needrestart) if file.differs]  # fmt: skip
         if previous != self.version:
             diff.append({"before": {"version": previous}, "after": {"version": self.version}})
         created = contexts.ensure(self.module.params["context"], True, check=True)
@@ -433,7 +437,7 @@ class Installation:
             self.home.activate(self.version)
         for path in self.folders:
             os.makedirs(path, mode=0o700, exist_ok=True)
-        for file in (*self.files, self.needrestart):
+        for file in (*self.files, *self.needrestart):
             if file.differs:
                 file.write()
         self.units.service.reload_units()
@@ -482,7 +486,7 @@ def install(module, job):
 def companions(module):
     """Install the programs that work beside the agent. They need no restart of it. Returns the actions."""
     params = module.params
-    actions = data_tools.ensure(module, params["tools"])
+    actions = data_tools.ensure(module, params["tools"]) + data_tools.ensure_wireguard(module)
     if "" in (params["router_unit"], params["router_address"]):
         actions += router_address.absent(module)
     elif params["router_address"]:

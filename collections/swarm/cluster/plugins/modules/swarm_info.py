@@ -132,7 +132,10 @@ services:
       ports: ["8080->80/tcp"]
 """
 
+import socket
+
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     CONNECTION_SPEC,
     Client,
@@ -193,8 +196,11 @@ def main():
     try:
         result = gather(client, module.params["services"])
     except Unreachable as error:
+        cause = agent_python.problem()
         if not module.check_mode:
-            module.fail_json(msg=str(error))
+            module.fail_json(msg=f"{error} {cause}".strip())
+        if cause:
+            module.warn(f"{socket.gethostname()}: {cause}")
         result = dict(OUTSIDE, **({"services": []} if module.params["services"] else {}))
     except ClientError as error:
         module.fail_json(msg=str(error))

@@ -22,6 +22,7 @@ from collections.abc import Iterator, Sequence
 from typing import IO
 from urllib.parse import urlsplit
 
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 
 _LONGEST_FOLDER = 55  # a socket's path has 104 bytes on macOS, and ssh appends 17 to its control socket's
@@ -117,7 +118,7 @@ class Tunnel:
                     relay.command = [*session, f"sudo -n {dial}"]
                     works = self._answers(timeout)
                 if not works:
-                    raise ClientError(self._explained(_said(errors)))
+                    raise ClientError(_lost_python(session) or self._explained(_said(errors)))
             yield self
 
     def _is_shared(self) -> bool:
@@ -165,6 +166,16 @@ class Tunnel:
         if "permission denied" in said:
             return f"this user may not open {self._remote}; add it to the host's group docker\n{said}"
         return f"nothing answers at {self._remote}; is swarm-agent running?\n{said}".strip()
+
+
+def _lost_python(session: list[str]) -> str:
+    """The host's own words if an upgrade of the distribution has taken the agent's Python; otherwise ""."""
+    command = [*session, "/usr/local/bin/swarmctl --version"]
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False)
+    except subprocess.TimeoutExpired:
+        return ""
+    return done.stderr.decode(errors="replace").strip() if done.returncode == agent_python.EXIT_CODE else ""
 
 
 def _said(errors: IO[bytes]) -> str:

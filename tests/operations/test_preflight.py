@@ -80,3 +80,17 @@ def test_accepted_findings_do_not_fail_preflight(twins: tuple[Host, Host]) -> No
 @pytest.mark.parametrize("zone", ["Asia/Tokyo", "America/Los_Angeles"])
 def test_the_controllers_time_zone_is_not_reported_as_clock_skew(hosts: Lab, zone: str) -> None:
     told(well=True, TZ=zone)
+
+
+def test_a_host_without_python_gets_its_other_findings_too(hosts: Lab) -> None:
+    first, *_ = hosts
+    first.exec("mv /usr/sbin/haproxy /usr/sbin/haproxy.kept")
+    try:
+        first.exec("printf '#!/bin/sh\\necho HAProxy version 2.4.22' >/usr/sbin/haproxy && chmod +x /usr/sbin/haproxy")
+        text = told(
+            "--limit", "host1", "-e", "ansible_python_interpreter=/usr/bin/python3.0", "-e", "swarm_router=true"
+        )
+    finally:
+        first.exec("mv /usr/sbin/haproxy.kept /usr/sbin/haproxy")
+    assert "found no /usr/bin/python3.0" in text and "set ansible_python_interpreter to /usr/bin/python3" in text
+    assert "found HAProxy 2.4.22 wanted HAProxy 2.6 or newer" in text

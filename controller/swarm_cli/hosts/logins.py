@@ -26,7 +26,13 @@ if [ "$(id -u)" = 0 ] || sudo -k -n true 2>/dev/null; then sudo=free
 elif command -v sudo >/dev/null; then sudo=password
 else sudo=missing; fi
 set -- $SSH_CONNECTION
-echo "{_MARK}$(uname -n)|$(id -un)|$sudo|$3|$(command -v python3)|$(ls {SOCKET} 2>/dev/null)"
+echo "{_MARK}$(uname -n)|$(id -un)|$sudo|$3|$(ls {SOCKET} 2>/dev/null)"
+"""
+# An agent that has lost its Python cannot answer, but the name of its metadata has the version too.
+_VERSION = f"""
+said=$(/usr/local/bin/swarmctl --version 2>/dev/null) ||
+  said=$(ls -d "$(dirname "$(readlink /usr/local/bin/swarmctl)")"/../lib/*/*/swarm_agent-*.dist-info 2>/dev/null)
+echo "{_MARK}$(basename "$said" .dist-info)"
 """
 
 
@@ -38,7 +44,6 @@ class Login:
     user: str
     sudo: str
     address: str
-    python: str
     agent_socket: str
 
 
@@ -64,16 +69,14 @@ class Logins:
         if len(answer) != len(Login.__annotations__):
             raise ClientError(f"{server} does not run commands: {done.stdout.strip()[-300:] or 'it printed nothing'}")
         login = Login(*answer)
-        if not login.python:
-            raise ClientError(f"{server} has no python3; install it there, as with `apt-get install python3`")
         if login.sudo != "free" and not server.has_own_become:
             self._check_sudo(server, login)
         return login
 
     def agent_version(self, server: Server) -> str:
         """Return the version of the installed agent, or ""."""
-        said = self._ssh(server, "sh", f'echo "{_MARK}$(/usr/local/bin/swarmctl --version 2>/dev/null)"').stdout
-        return said.partition(f"{_MARK}swarmctl ")[2].strip()
+        said = self._ssh(server, "sh", _VERSION).stdout.partition(_MARK)[2].strip()
+        return said.removeprefix("swarmctl ").removeprefix("swarm_agent-")
 
     def _check_sudo(self, server: Server, login: Login) -> None:
         if login.sudo == "missing":

@@ -1,16 +1,17 @@
 ---
 - name: Read facts about the host
-  swarm.cluster.swarm_host_facts:
-    address: "{{ swarm_cluster_address }}"
-    reached_by: "{{ swarm_cluster_ssh_address | default('') or ansible_host | default('') }}"
-    data_path_address: "{{ swarm_cluster_data_path_address }}"
-    alone: "{{ groups['managers'] | default([]) | union(groups['workers'] | default([])) | length == 1 }}"
-    address_is_open: "{{ preflight_leaves_address | default(false) }}"
-    manager: "{{ 'managers' in group_names }}"
-    router: "{{ swarm_router }}"
-    router_address: "{{ swarm_router_address or '' }}"
-    engine_options: "{{ swarm_engine_daemon_options }}"
-    controller_time: "{{ '%s' | ansible.builtin.strftime }}"
+  ansible.builtin.import_tasks: facts.yml
+
+# The other checks need Python. So it is the one thing that this role installs.
+- name: Install the distribution's Python if nothing else is wrong
+  ansible.builtin.include_tasks:
+    file: python.yml
+    apply:
+      tags: [always]
+  when:
+    - ansible_facts['swarm_host']['findings'] | selectattr('command', 'defined') | list | length > 0
+    - not ansible_check_mode and 'preflight' not in ansible_run_tags
+    - preflight_findings.values() | flatten | rejectattr('command', 'defined') | list | length == 0
 
 - name: Check that all hosts meet the requirements
   ansible.builtin.assert:
@@ -19,8 +20,6 @@
     quiet: true
   run_once: true
   any_errors_fatal: true
-  vars:
-    preflight_findings: "{{ preflight_subnets.facts | swarm.cluster.all_findings(swarm_preflight_accept) }}"
 
 - name: Check that the agent is not too old for the cluster
   ansible.builtin.assert:
@@ -53,12 +52,6 @@
     msg: "{{ preflight_facts | swarm.cluster.containers_text }}"
   run_once: true
   when: preflight_facts | swarm.cluster.containers_text | length > 0
-
-- name: Warn about container traffic on public networks
-  ansible.builtin.debug:
-    msg: "{{ preflight_facts | swarm.cluster.public_text }}"
-  run_once: true
-  when: preflight_facts | swarm.cluster.public_text | length > 0
 
 - name: Warn about cluster networks that overlap the hosts' own
   ansible.builtin.debug:

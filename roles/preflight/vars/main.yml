@@ -8,3 +8,6 @@ preflight_subnets: >-
   {{ preflight_facts | swarm.cluster.subnet_report(
        swarm_cluster_settings.default_addr_pool | default(swarm_cluster_address_pools),
        swarm_cluster_settings.subnet_size | default(swarm_cluster_subnet_size)) }}
+
+# The findings that the user has not accepted, by host.
+preflight_findings: "{{ preflight_subnets.facts | swarm.cluster.all_findings(swarm_preflight_accept) }}"

@@ -8,7 +8,7 @@ from ansible_collections.swarm.cluster.plugins.modules.swarm_node import wanted_
 
 from swarm_agent.model.routes import read_routing
 
-FINE = {"version": "2.6.12", "installable": True, "holders": {}, "published": [], "lacks_lua": False}
+FINE = {"holders": {}, "published": [], "lacks_lua": False}
 ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
 
 
@@ -16,10 +16,6 @@ ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
     ("facts", "found"),
     [
         ({}, []),
-        ({"version": ""}, []),
-        ({"version": "2.10.1"}, []),
-        ({"version": "2.4.22"}, ["HAProxy 2.4.22"]),
-        ({"version": "", "installable": False}, ["no HAProxy, and neither apt nor dnf"]),
         ({"lacks_lua": True}, ["HAProxy without Lua"]),
         ({"holders": {"80/tcp": "nginx"}}, ["80/tcp is in use by nginx"]),
         ({"published": ["443/tcp"]}, ["a service publishes 443/tcp"]),

@@ -69,7 +69,8 @@ def swarm_host_facts(name: str, host: dict[str, Any], arguments: dict[str, Any])
     member = {"address": address, "data_path": address, "nodes": listed} if host["node"] else {}
     facts |= {"address_candidates": candidates, "reached_by": hint, "membership": member}
     facts["data_path_address"] = arguments["data_path_address"]
-    return {"ansible_facts": {"swarm_host": {**facts, "findings": [problem] if problem else []}}}
+    own = [entry for entry in facts.get("findings", []) if not Path(entry.get("interpreter", "/none")).exists()]
+    return {"ansible_facts": {"swarm_host": {**facts, "findings": own + ([problem] if problem else [])}}}
 
 
 def swarm_netcheck(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:

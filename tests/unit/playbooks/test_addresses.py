@@ -42,11 +42,10 @@ def test_hosts_take_the_addresses_that_the_others_reach(fleet: Fleet) -> None:
     )
 
 
-def test_a_public_address_causes_a_warning_unless_the_data_path_is_private(fleet: Fleet) -> None:
+def test_the_cluster_learns_which_data_paths_are_public(fleet: Fleet) -> None:
     path = {"swarm_cluster_data_path_address": "10.1.0.7"}
     fleet.add("node1", addresses=PUBLIC, inventory={"swarm_cluster_address": "8.8.4.4"})
     fleet.add("node2", "workers", addresses=PUBLIC, inventory={"swarm_cluster_address": "8.8.4.4", **path})
     done = fleet.play("site.yml", "-e", '{"swarm_preflight_accept": ["address"]}')
-    assert "node1: containers reach other hosts through the public address 8.8.4.4" in done.text, done.text
-    assert "node2: containers" not in done.text
+    assert fleet.calls("swarm_cluster")[0]["arguments"]["host_addresses"] == ["8.8.4.4", "10.1.0.7"], done.text
     assert [call["arguments"].get("data_path_addr") for call in fleet.calls("swarm_cluster")] == [None, "10.1.0.7"]

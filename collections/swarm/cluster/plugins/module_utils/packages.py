@@ -15,6 +15,8 @@ import time
 
 # Packages to install on a host without an engine. The first one contains dockerd.
 ENGINE_PACKAGES = {"apt": ["docker.io"], "dnf": ["docker-ce", "docker-ce-cli", "containerd.io"]}
+# Engines of distributions that use dnf: Fedora's and Amazon Linux's. They replace the default where that is missing.
+OWN_ENGINES = {"dnf": [["moby-engine"], ["docker"]]}
 # Maps the dockerd package to the CLI package. Older releases of Debian and Ubuntu have both in docker.io.
 CLIENTS = {"docker.io": "docker-cli", "docker-ce": "docker-ce-cli", "moby-engine": "moby-cli"}
 # The package of each program that the cluster needs in addition to the engine.
@@ -44,9 +46,9 @@ def madison(output):
 
 
 def dnf_versions(output, name):
-    """Parse the versions from `dnf list --showduplicates`, newest first."""
-    found = [line.split() for line in output.splitlines()]
-    return [words[1] for words in reversed(found) if len(words) == 3 and words[0].partition(".")[0] == name]
+    """Parse the versions from `dnf list --showduplicates`, newest first. dnf wraps long lines."""
+    rows = re.findall(rf"^{re.escape(name)}\.(\w+)\s+(\S+)", output, re.MULTILINE)
+    return [version for architecture, version in reversed(rows) if architecture != "src"]
 
 
 def choose(available, wanted):
@@ -151,6 +153,12 @@ class Packages:
         return {"apt": "apt-get"}.get(name, name)
 
 
+def engine_choices(manager, names):
+    """The lists of packages that can give a host its first engine, best first. Names of the user's own are the only
+    choice."""
+    return [names, *OWN_ENGINES.get(manager, [])] if names == ENGINE_PACKAGES[manager] else [names]
+
+
 def engine_plan(packages, wanted, names, dockerd, docker):
     """Return the engine packages to install: {package: version}, where "" means the default version.
 
@@ -166,6 +174,9 @@ def engine_plan(packages, wanted, names, dockerd, docker):
     if dockerd and not (names or owner):
         raise LookupError(f"{dockerd} belongs to no package of {packages.manager}: set the packages to install instead")
     names = names or ([owner] if owner else ENGINE_PACKAGES[packages.manager])
+    if not dockerd:
+        choices = engine_choices(packages.manager, list(names))
+        names = next((choice for choice in choices if packages.candidate(choice[0])), names)
     version = wanted or upstream(packages.candidate(names[0]))
     if not version:
         raise LookupError(

@@ -25,7 +25,7 @@ OUR_MARKS = range(0x4000, 0xC000)  # packet marks that the agent's routing rules
 KERNEL = {"bridge": "bridges", "vxlan": "VXLAN", "veth": "veth pairs", "nat": "iptables' nat table"}
 
 
-def finding(check, found, wanted, fix):
+def finding(check: str, found: str, wanted: str, fix: str) -> dict[str, str]:
     """Build a finding: one unmet prerequisite."""
     return {"check": check, "found": found, "wanted": wanted, "fix": fix}
 
@@ -140,7 +140,8 @@ def host_findings(facts, ports):
         )
     found += version_findings(facts)
     for feature, present in facts["kernel_features"].items():
-        if not present:
+        # system_needs.py deals with modules that the kernel's package lacks.
+        if not present and {"nat": "nf_nat"}.get(feature, feature) not in facts.get("lacking_modules", ()):
             fix = f"modprobe {'iptable_nat' if feature == 'nat' else feature}, or install all modules of the kernel"
             found.append(finding("kernel", f"no {KERNEL[feature]}", f"{KERNEL[feature]} in the kernel", fix))
     found += engine_findings(facts) + software_findings(facts)

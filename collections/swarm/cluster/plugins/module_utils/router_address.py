@@ -17,7 +17,7 @@ import struct
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, router_vrrp
+from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, router_vrrp, selinux
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
 from ansible_collections.swarm.cluster.plugins.module_utils.router_host import install_daemon
@@ -66,8 +66,6 @@ def gather(address: str, reached_by: str) -> tuple[Json, list[Json]]:
     except ValueError as error:
         fix = "change swarm_router_address; in a cloud, use a load balancer (docs/guide/floating-address.md)"
         return facts, [finding("router_address", str(error), "a free address in the routers' subnet", fix)]
-    if not (os.path.exists(PROGRAM) or hostfacts.package_manager()):
-        return facts, [finding("router_address", "neither apt nor dnf", "keepalived", f"install it as {PROGRAM}")]
     return {**facts, "answered_by": "" if address == facts["installed"] else _owner(address, link)}, []
 
 
@@ -93,6 +91,7 @@ def present(module: Any, address: str, open_firewall: bool) -> list[str]:
         module.fail_json(msg=f"The floating address cannot be used: {error}.")
     actions, unit = install_daemon(module, "keepalived", PROGRAM), Unit(module, SERVICE)
     texts, state = router_vrrp.files(address, link, hostfacts.run([PROGRAM, "--help"])[1]), unit.state()
+    texts[UNIT_FILE] = selinux.fitted(texts[UNIT_FILE])
     stale = [path for path, text in texts.items() if hostfacts.contents(path) != text.strip()]
     if stale and state["exists"] and not module.check_mode:
         unit.do("stop")  # with the old files, which name the address to give up

@@ -14,12 +14,12 @@ import re
 import shutil
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall
+from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, selinux
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages, upstream
+from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import number
+from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLDEST_HAPROXY, too_old
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = f"{hostfacts.ROUTER}.service"
@@ -27,8 +27,6 @@ UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 RUN_FOLDER = "/run/swarm-router"
 PROGRAM = "/usr/sbin/haproxy"
 PACKAGE = "haproxy"
-OLDEST = "2.6"
-"""Earlier versions cannot add servers while they run."""
 SHARING_LEVEL = 4
 
 Json = dict[str, Any]
@@ -40,13 +38,10 @@ def installed_version() -> str:
     return found[1] if found else ""
 
 
-def gather(module: Any) -> Json:
+def gather() -> Json:
     """The facts that `findings` needs."""
-    packages, version = Packages(module), installed_version()
     holders = hostfacts.listening([("tcp", port) for port in router_firewall.PORTS])
     return {
-        "version": version or (upstream(packages.candidate(PACKAGE)) if packages.manager else ""),
-        "installable": bool(version or packages.manager),
         "lacks_lua": "-LUA" in hostfacts.run([PROGRAM, "-vv"])[1].split(),
         "holders": {port: name for port, name in holders.items() if name != hostfacts.ROUTER},
         "published": [] if os.path.exists(UNIT_FILE) else _published(),
@@ -68,7 +63,7 @@ def _published() -> list[str]:
 
 
 def findings(facts: Json) -> list[Json]:
-    """Why the router cannot run on a host with these facts."""
+    """Why the router cannot run on a host with these facts. system_needs.py checks the version."""
     found, otherwise = [], "or set swarm_router to false for this host"
     for port, holder in sorted(facts["holders"].items()):
         fix = f"stop {holder} (ss -lnp sport = :{port.partition('/')[0]}), {otherwise}"
@@ -78,20 +73,12 @@ def findings(facts: Json) -> list[Json]:
         found.append(finding("router", f"a service publishes {port}", "a free port for the router", fix))
     if facts["lacks_lua"]:
         found.append(finding("router", "HAProxy without Lua", "HAProxy with Lua", "install the distribution's package"))
-    if too_old(facts["version"]) or not facts["installable"]:
-        has = f"HAProxy {facts['version']}" if facts["version"] else "no HAProxy, and neither apt nor dnf"
-        found.append(finding("router", has, f"HAProxy {OLDEST} or newer", f"install one as {PROGRAM}, {otherwise}"))
     return found
-
-
-def too_old(version: str) -> bool:
-    """Whether a known version is too old."""
-    return bool(version) and number(version) < number(OLDEST)
 
 
 def present(module: Any, text: str, open_firewall: bool) -> list[str]:
     """Install and start the router with this unit file. Returns the actions, which check mode only plans."""
-    unit, actions = Unit(module, SERVICE), _install(module)
+    unit, actions, text = Unit(module, SERVICE), _install(module), selinux.fitted(text)
     state, differs = unit.state(), hostfacts.contents(UNIT_FILE) != text.strip()
     actions += [f"wrote {UNIT_FILE}"] if differs else []
     actions += [] if state["enabled"] else [f"enabled {SERVICE}"]
@@ -110,8 +97,8 @@ def present(module: Any, text: str, open_firewall: bool) -> list[str]:
 
 def _install(module: Any) -> list[str]:
     actions = install_daemon(module, PACKAGE, PROGRAM)
-    if too_old(version := installed_version()):
-        module.fail_json(msg=f"The router needs HAProxy {OLDEST} or newer, but {PROGRAM} is {version}.")
+    if too_old(version := installed_version(), OLDEST_HAPROXY):
+        module.fail_json(msg=f"The router needs HAProxy {OLDEST_HAPROXY} or newer, but {PROGRAM} is {version}.")
     return actions
 
 

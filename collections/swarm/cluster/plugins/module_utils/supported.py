@@ -34,17 +34,27 @@ DISTRIBUTIONS = (
         "in containers: engine 28.5 on every change, 26.1 by `make engines`",
     ),
     Distribution("Ubuntu 24.04", "3.12", "`docker.io`", "no"),
-    Distribution("RHEL 9 and derivatives", "3.9, too old: install `python3.12`", "Docker's repository", "no"),
+    Distribution("RHEL 9 and derivatives", "3.9; `python3.12` is installed", "Docker's repository", "no"),
 )
 
 PYTHONS = {"3.11": "2.19", "3.12": "2.21", "3.13": "2.22", "3.14": "2.22"}
 """Python versions of hosts and controllers, oldest first, each with the controller's ansible-core version."""
+
+OLDEST_UBUNTU = "24.04"
+OLDEST_HAPROXY = "2.6"
+"""Earlier versions cannot add servers while they run."""
+OLDEST_RESTIC = "0.14"
 
 
 def number(version):
     """Return a version's first two numbers for comparison: (3, 11) for "3.11.2"."""
     major, minor, *_rest = re.findall(r"\d+", f"{version}.0")
     return int(major), int(minor)
+
+
+def too_old(version, oldest):
+    """Whether a version is known, and older than `oldest`."""
+    return bool(re.search(r"\d", version)) and number(version) < number(oldest)
 
 
 def usable_distributions():

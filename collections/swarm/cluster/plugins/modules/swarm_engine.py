@@ -13,6 +13,7 @@ short_description: Install, configure and run the Docker engine of a host
 description:
   - Installs the Docker engine if it is missing, and the other programs that the cluster needs. Unless a version is
     specified, an installed engine is not changed or replaced with a different package.
+  - Installs the distribution's package of further kernel modules, if the running kernel lacks one that is needed.
   - Merges options into C(/etc/docker/daemon.json), then enables and starts the engine. Other options in the file are
     kept.
   - C(live-restore) is enabled unless O(options) disables it. It takes effect before any engine restart, so containers
@@ -37,7 +38,8 @@ options:
       - Engine packages. List the package that contains C(dockerd) first. The package with the C(docker) command is
         installed with them.
       - The default is the installed package. If there is none, the default is C(docker.io) with apt, and C(docker-ce),
-        C(docker-ce-cli) and C(containerd.io) with dnf.
+        C(docker-ce-cli) and C(containerd.io) with dnf. If dnf lacks those, it is the distribution's C(moby-engine) or
+        C(docker).
       - An engine from a different package is replaced if O(version) is also set.
     type: list
     elements: str
@@ -97,7 +99,7 @@ import re
 import time
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig
+from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import ENGINE_SOCKET, needed_commands
@@ -137,6 +139,15 @@ def lacking(module, packages, dockerd):
         return {**engine_plan(packages, *options), **plan}
     except LookupError as error:
         module.fail_json(msg=f"{error}\n{packages.refresh_error}".strip())
+
+
+def lacking_modules(module):
+    """The package of kernel modules that the host needs and can get, as {name: ""}."""
+    shell = system_survey.local_shell(module)
+    system = system_survey.survey(shell)
+    if not (system and system.lacking_modules and system.modules_package):
+        return {}
+    return dict.fromkeys(system_survey.offers(shell, system.manager, [system.modules_package]).versions, "")
 
 
 def reload_options(module, unit, live_restore):
@@ -189,7 +200,7 @@ def main():
     keys = engineconfig.changed_keys(before, after)
     if dockerd and not state["exists"]:
         module.fail_json(msg=f"{dockerd} exists, but the unit {unit.name} does not. Create it, or name the right unit.")
-    brought = lacking(module, packages, dockerd)
+    brought = {**lacking(module, packages, dockerd), **lacking_modules(module)}
     was = {name: packages.installed(name) for name in brought}
     actions = [
         f"replaced {name} {was[name]} by {version}" if was[name] else f"installed {name} {version}".rstrip()

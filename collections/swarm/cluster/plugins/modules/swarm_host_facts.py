@@ -12,7 +12,8 @@ module: swarm_host_facts
 short_description: Read facts about a host and find problems
 description:
   - Collects the host facts that the roles need, and lists problems that prevent the host from running a cluster.
-  - It changes nothing and needs only Python.
+  - It changes nothing, but refreshes the package lists if they lack a package that the host needs.
+  - If the host's Python is missing or too old, it may return only C(hostname), C(python) and C(findings).
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -70,6 +71,32 @@ options:
     type: dict
     default: {}
     version_added: 0.3.0
+  engine_packages:
+    description:
+      - The packages that a host without an engine will get, by OS family (C(debian) or C(rhel)). The default is that of
+        M(swarm.cluster.swarm_engine).
+    type: dict
+    default: {}
+    version_added: 0.7.0
+  tools:
+    description:
+      - The programs that will be passed to M(swarm.cluster.swarm_agent). The module warns if restic is too old.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.7.0
+  encryption:
+    description:
+      - Whether the cluster encrypts all traffic, which needs WireGuard or wireguard-go. If omitted, a new host with a
+        public address gets a warning instead of a finding.
+    type: bool
+    version_added: 0.7.0
+  agent_home:
+    description:
+      - Directory that holds the installed agent versions.
+    type: path
+    default: /opt/swarm-agent
+    version_added: 0.7.0
   controller_time:
     description:
       - Time on the controller, in seconds since 1970. P(swarm.cluster.all_findings#filter) compares it with the host's
@@ -105,6 +132,11 @@ ansible_facts:
           type: str
           returned: always
           sample: 10.77.0.11
+        agent_stranded:
+          description: Whether the agent does not run and cannot start, because its Python is gone.
+          type: bool
+          returned: always
+          version_added: 0.7.0
         feature_level:
           description: Feature level of the host's cluster; 0 outside a cluster.
           type: int
@@ -127,18 +159,36 @@ import os
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     address_choice,
+    agent_python,
     engineconfig,
     host_paths,
     hostfacts,
     preflight,
     router_address,
     router_host,
+    system_needs,
+    system_survey,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 ENGINE_CONFIG = "/etc/docker/daemon.json"
 PORTS = [("tcp", 7946), ("udp", 7946), ("udp", 4789), ("udp", 4790)]
 MANAGER_PORTS = [("tcp", 2377)]
+
+
+def examine_system(module, facts):
+    """Return what the distribution lacks. Adds the kernel's missing modules to the facts."""
+    shell, encryption = system_survey.local_shell(module), module.params["encryption"]
+    system = system_survey.survey(shell)
+    if system is None:
+        module.fail_json(msg="/bin/sh did not run the script that reads the host's distribution.")
+    facts["lacking_modules"] = list(system.lacking_modules)
+    if encryption is None:
+        path = facts["data_path_address"] or facts["address"]
+        encryption = bool(path) and not facts["agent"] and address_choice.is_public(path)
+    wishes = system_needs.wishes_of(module.params, wireguard_go=encryption and not facts["wireguard"])
+    return system_needs.examine(shell, system, wishes)
 
 
 def main():
@@ -153,6 +203,10 @@ def main():
             "router": {"type": "bool", "default": False},
             "router_address": {"type": "str", "default": ""},
             "engine_options": {"type": "dict", "default": {}},
+            "engine_packages": {"type": "dict", "default": {}},
+            "tools": {"type": "list", "elements": "str", "default": []},
+            "encryption": {"type": "bool"},
+            "agent_home": {"type": "path", "default": agent_python.HOME},
             "controller_time": {"type": "float", "default": 0},
         },
         supports_check_mode=True,
@@ -173,14 +227,17 @@ def main():
         facts["engine_change"] = {"error": f"{ENGINE_CONFIG}: {error}"}
         options = {}
     facts["manager"], facts["uses"] = module.params["manager"], hostfacts.uses(options.get("dns"))
-    facts["findings"] = preflight.host_findings(facts, ports) + ([wrong] if wrong else [])
+    needs = examine_system(module, facts)
+    facts["findings"] = needs.findings + preflight.host_findings(facts, ports) + ([wrong] if wrong else [])
     facts["has_router"] = os.path.exists(router_host.UNIT_FILE)
     if module.params["router"]:
-        facts["findings"] += router_host.findings(router_host.gather(module))
+        facts["findings"] += router_host.findings(router_host.gather())
     floating = module.params["router_address"] if module.params["router"] else ""
     facts["floating"], findings = router_address.gather(floating, module.params["reached_by"])
     facts["findings"] += findings
-    for warning in preflight.software_warnings(facts):
+    lost_python = agent_python.problem(os.path.join(module.params["agent_home"], "current"))
+    facts["agent_stranded"] = bool(lost_python) and not Unit(module, "swarm-agent.service").state()["active"]
+    for warning in filter(None, [lost_python, *needs.warnings, *preflight.software_warnings(facts)]):
         module.warn(f"{facts['hostname']}: {warning}")
     module.exit_json(changed=False, ansible_facts={"swarm_host": facts})
 

@@ -6,20 +6,59 @@
 #   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_drain=true -e swarm_upgrade_engine_version=27.5
 #   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_serial=25%     number or percentage of workers at a time
 # The engine keeps its package, unless swarm_upgrade_engine_packages names others.
-- name: Find a manager
-  ansible.builtin.import_playbook: find_manager.yml
+# First it repairs agents that cannot start because an upgrade of the distribution has replaced their Python.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
 
-- name: Check hosts and cluster
+- name: Check the hosts
   hosts: managers:workers
   become: true
   gather_facts: false
   roles:
     - role: preflight
   tasks:
+    - name: List the hosts whose agent has lost its Python
+      ansible.builtin.add_host:
+        name: "{{ item }}"
+        groups: [upgrade_stranded]
+      loop: >-
+        {{ ansible_play_hosts | map('extract', hostvars) | selectattr('ansible_facts.swarm_host.agent_stranded', 'defined')
+           | selectattr('ansible_facts.swarm_host.agent_stranded') | map(attribute='inventory_hostname') }}
+      changed_when: false
+      run_once: true
+
+# All at once: these agents do not run, and managers need each other for a quorum.
+- name: Repair agents that have lost their Python
+  hosts: "{{ 'upgrade_stranded' if 'upgrade_stranded' in groups else 'all:!all' }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  vars: &upgrade_vars
+    upgrade_asked: "{{ groups['swarm_answering'] | difference([inventory_hostname]) | first | default(inventory_hostname) }}"
+    # Only site.yml turns a router or its floating address on or off.
+    agent_router: "{{ ansible_facts['swarm_host']['has_router'] }}"
+    agent_router_address: "{{ ansible_facts['swarm_host']['floating']['installed'] | default('') }}"
+    upgrade_node: "{{ ansible_facts['swarm_host']['hostname'] }}"
+  roles:
+    - role: agent
+  tasks:
+    - name: Wait for the repaired agents
+      ansible.builtin.import_tasks: tasks/await_repair.yml
+
+- name: Find a manager
+  ansible.builtin.import_playbook: find_manager.yml
+
+- name: Check the cluster
+  hosts: managers:workers
+  become: true
+  gather_facts: false
+  roles:
+    - role: swarm
+  tasks:
     - name: Check that the cluster is healthy
       swarm.cluster.swarm_ready:
         ignore_services: "{{ swarm_upgrade_ignore_services }}"
-        wait_timeout: 30
+        wait_timeout: "{{ swarm_upgrade_timeout | int if 'upgrade_stranded' in groups else 30 }}"
       delegate_to: "{{ groups['swarm_answering'] | first }}"
       run_once: true
       any_errors_fatal: true
@@ -53,12 +92,7 @@
   max_fail_percentage: 0
   roles:
     - role: swarm
-  vars: &upgrade_vars
-    upgrade_asked: "{{ groups['swarm_answering'] | difference([inventory_hostname]) | first | default(inventory_hostname) }}"
-    # Only site.yml turns a router or its floating address on or off.
-    agent_router: "{{ ansible_facts['swarm_host']['has_router'] }}"
-    agent_router_address: "{{ ansible_facts['swarm_host']['floating']['installed'] | default('') }}"
-    upgrade_node: "{{ ansible_facts['swarm_host']['hostname'] }}"
+  vars: *upgrade_vars
   tasks:
     - name: Upgrade the host
       ansible.builtin.include_tasks: tasks/upgrade_host.yml

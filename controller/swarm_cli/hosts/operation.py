@@ -104,7 +104,9 @@ class Operation:
     def refuse_downgrade(self, servers: Iterable[Server]) -> None:
         """The playbooks install this command's agent, but someone else may have upgraded the cluster."""
         for server in (it for it in servers if it.is_manager and it.name in self.reached and self.cluster.managers):
-            if _release(version := self.logins.agent_version(server)) > _release(__version__):
+            with self.pulse.during(f"Read the agent's version on {server.name}"):
+                version = self.logins.agent_version(server)
+            if _release(version) > _release(__version__):
                 raise ClientError(
                     f"{server.name} runs {version}, and this command would install the older {__version__}. Upgrade "
                     "the command first. To go back on purpose, use the playbook swarm.cluster.upgrade."

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import (
@@ -15,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     firewall_keeper,
     firewall_ufw,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes, merged_hosts
+from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import NOTHING, Wishes, merged_hosts
 
 WISHES = Wishes(["192.0.2.2"], {"tcp": [2377, 7946], "udp": [4789]}, [80, 443], "224.0.0.170")
 Shell = Callable[[str], str]
@@ -110,3 +111,23 @@ def test_a_host_that_does_not_answer_keeps_its_data_path() -> None:
     known = {"192.0.2.2": "10.0.0.2", "192.0.2.3": "192.0.2.3"}
     assert merged_hosts(known, {"192.0.2.2": None}, purge=True) == {"192.0.2.2": "10.0.0.2"}
     assert merged_hosts(known, {"192.0.2.2": None}, purge=False) == known
+
+
+def test_firewalld_keeps_an_equal_rule_of_the_operator_and_ours_are_permanent(monkeypatch: pytest.MonkeyPatch) -> None:
+    theirs = 'rule family="ipv4" source address="192.0.2.2" port port="4789" protocol="udp" accept'
+    permanent: set[str] = set()
+    runtime, records = {theirs}, [firewall_firewalld.Rules()]
+
+    def firewall_cmd(words: list[str], check_rc: bool) -> tuple[int, str, str]:
+        rules = permanent if "--permanent" in words else runtime
+        rules |= {word.partition("=")[2] for word in words if word.startswith("--add")}
+        rules -= {word.partition("=")[2] for word in words if word.startswith("--remove")}
+        return 0, "\n\t".join(["public", *(rules if "--list-all-zones" in words else ())]), ""
+
+    monkeypatch.setattr(firewall_firewalld, "is_active", lambda: True)
+    module = SimpleNamespace(check_mode=False, run_command=firewall_cmd)
+    assert firewall_firewalld.ensure(module, WISHES, records[-1], records.append)
+    assert len(permanent) == 3 and permanent == runtime
+    assert firewall_firewalld.ensure(module, WISHES, records[-1], records.append) == []
+    firewall_firewalld.ensure(module, NOTHING, records[-1], records.append)
+    assert (permanent, runtime, records[-1]) == (set(), {theirs}, {})

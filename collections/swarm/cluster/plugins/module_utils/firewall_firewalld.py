@@ -19,7 +19,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes impo
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import run
 
 Rules = dict[str, list[str]]
-"""Rich rules by zone."""
+"""Rich rules by zone. In the list of ours, the zone has its scope before it, as in "runtime public"."""
+_SCOPES = {"permanent": ["--permanent"], "runtime": []}
 
 
 def is_active() -> bool:
@@ -55,22 +56,21 @@ def ensure(module: Any, wishes: Wishes, ours: Rules, record: Callable[[Rules], N
     def ask(*words: str) -> str:
         return str(module.run_command(["firewall-cmd", *words], check_rc=True)[1])
 
-    running, stored = zones_of(ask("--list-all-zones")), zones_of(ask("--permanent", "--list-all-zones"))
-    wanted = wanted_rules(running, ask("--get-default-zone").strip(), wishes)
-    actions, ours = [], dict(ours)
-    for zone in sorted({*wanted, *ours}):
-        rules, own = wanted.get(zone, []), ours.get(zone, [])
-        is_new = {rule: rule not in running.get(zone, "") and rule not in stored.get(zone, "") for rule in rules}
-        kept = [rule for rule in rules if rule in own or is_new[rule]]  # the others are the operator's
-        record(ours | {zone: sorted({*own, *kept})})
-        for scope, listed in ((["--permanent"], stored), ([], running)):
-            text = listed.get(zone, "")
-            options = [f"--add-rich-rule={rule}" for rule in kept if rule not in text]
-            surplus = [f"--remove-rich-rule={rule}" for rule in own if rule not in kept and rule in text]
-            for change in filter(None, (options, surplus)):
-                actions.append(f"changed the cluster's rules in firewalld's zone {zone}")
-                if not module.check_mode:
-                    ask(*scope, f"--zone={zone}", *change)
-        ours = {name: found for name, found in (ours | {zone: sorted(kept)}).items() if found}
+    zones = {scope: zones_of(ask(*options, "--list-all-zones")) for scope, options in _SCOPES.items()}
+    by_zone = wanted_rules(zones["runtime"], ask("--get-default-zone").strip(), wishes)
+    wanted = {f"{scope} {zone}": rules for zone, rules in by_zone.items() for scope in _SCOPES}
+    actions = []
+    for place in sorted({*wanted, *ours}):
+        scope, zone = place.split()
+        text, own = zones[scope].get(zone, ""), ours.get(place, [])
+        kept = [rule for rule in wanted.get(place, []) if rule in own or rule not in text]  # the rest is the operator's
+        missing = [f"--add-rich-rule={rule}" for rule in kept if rule not in text]
+        surplus = [f"--remove-rich-rule={rule}" for rule in own if rule not in kept and rule in text]
+        record(ours | {place: sorted({*own, *kept})} if own or kept else ours)
+        for change in filter(None, (missing, surplus)):
+            actions.append(f"changed the cluster's rules in firewalld's zone {zone}")
+            if not module.check_mode:
+                ask(*_SCOPES[scope], f"--zone={zone}", *change)
+        ours = {name: rules for name, rules in (ours | {place: sorted(kept)}).items() if rules}
         record(ours)
     return list(dict.fromkeys(actions))

@@ -18,6 +18,8 @@ import tempfile
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 
+# The libraries of a manager and of a notification. All others would double the time of an installation.
+COMPILED = ("aiohttp", "apprise", "cryptography", "markdown", "oauthlib", "requests", "urllib3", "yaml")
 COMMANDS = ("swarm-agent", "swarmctl")
 MARKER = ".complete"
 SCRIPT = """#!{python}
@@ -107,7 +109,8 @@ class Home:
         """
         own = os.path.join(packages, "swarm_agent")
         if not os.path.isdir(os.path.join(own, "__pycache__")):
-            self.module.run_command([python, "-m", "compileall", "-q", "-j", "2", packages])
+            libraries = [os.path.join(packages, name) for name in COMPILED]
+            self.module.run_command([python, "-m", "compileall", "-q", own, *libraries])
 
     def _unpack(self, archive, folder):
         """Extract the archive's regular files into `folder`. Skip paths that point outside it."""

@@ -34,7 +34,7 @@ ROWS = (
     ("A/dataplane/* A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),
     ("A/*encryption* A/*wireguard*", "encrypted_*"),
     ("A/dns/* A/resolvers.py", "dns"),
-    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_page page_gateway page_build"),
+    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_page page_gateway page_build page_states"),
     ("A/gossip/* A/management/* A/manager/dispatcher/*", "failures hostile_member moving growth"),
     ("A/identity/* A/pki/* A/manager/root_rotation.py", "pki moving repairs"),
     ("A/images/* A/transfers/* A/manager/image* A/worker/pull*", "images image_transfer spares disk_upkeep"),

@@ -29,7 +29,7 @@ VALUE = "VALUE"  # stands for what the program fills in
 _PROGRAMS = r"swarmctl|swarm|docker|ansible-playbook"
 _QUOTED = re.compile(rf"`(?:sudo )?((?:{_PROGRAMS})\s[^`]*)`|\bC\(((?:{_PROGRAMS})\s[^)]*)\)")
 # "swarm" and "docker" are also nouns, so a sentence must announce them.
-_ANNOUNCED = r"(?:\b(?:[Rr]un|[Ss]ee|[Tt]ry|[Uu]se|with|then|sudo):? |(?<!name): |\$ |&& |\| |^ {4})"
+_ANNOUNCED = r"(?:\b(?:[Rr]un|[Ss]ee|[Tt]ry|[Uu]se|with|then|sudo):? |(?<!name): |<code>|\$ |&& |\| |^ {4})"
 _PLAIN = re.compile(rf"(?:(?<![`\w/.-])(?=swarmctl )|{_ANNOUNCED})(?=((?:{_PROGRAMS}) [a-z-][^\n`]*))", re.MULTILINE)
 _FILLED_IN = re.compile(r"\{\{.*?\}\}|\$?\{[^{}]*\}|\$\([^()]*\)|%[sdr]|<\w+>")
 _END = re.compile(r" [|<>#] | && | 2>|</|\||;| \(|\)")

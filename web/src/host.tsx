@@ -5,7 +5,7 @@ import { Chart, Spark } from "./chart";
 import { type HostDetail, type Samples, useDetail } from "./detail";
 import { ago, bytes, counted, duration, percent, rate } from "./format";
 import { HostLoss } from "./losses";
-import { type Host, type Task, compare, isWanted, taskName } from "./model";
+import { type Host, type Task, compare, concerns, isWanted, levelOf, taskName } from "./model";
 import { Dot, Facts, type PageProps, Section, Swatch, Trouble, serviceLink } from "./parts";
 import { TaskState } from "./service";
 import { OwnVolumes } from "./volumes";
@@ -16,7 +16,7 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
   const tasks = (cluster.ofNode.get(host.id) ?? [])
     .filter((task) => isWanted(task) || task.state === "running")
     .sort((a, b) => compare(name(a), name(b)));
-  const problem = cluster.summary.problems.find((one) => one.id === host.id);
+  const problems = cluster.summary.problems.filter((one) => concerns(one, host));
   const samples = detail?.samples;
   const labels = Object.entries(detail?.labels ?? {}).map(([label, value]) => (value ? `${label}=${value}` : label));
   const volumes = Object.values(cluster.volumes).filter((volume) => volume.node === host.id || volume.move?.node === host.id);
@@ -27,11 +27,13 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
         <div>
           <h1>{host.name}</h1>
           <p aria-live="polite">
-            <Dot level={!ready ? "bad" : host.availability === "active" ? "ok" : "idle"} />
+            <Dot level={levelOf(host, problems)} />
             {host.state}
             {host.availability !== "active" && `, ${host.availability}`}
             {host.role !== "worker" && `, ${host.role}`}
-            <Trouble problem={problem} />
+            {problems.map((problem) => (
+              <Trouble key={problem.kind + problem.id} problem={problem} />
+            ))}
           </p>
         </div>
         {act && (

@@ -5,7 +5,7 @@
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { count, counted, duration, hue } from "./format";
-import { type Cluster, type Host, type Service, type Task, byName, isWanted, look, shortName, taskName } from "./model";
+import { type Cluster, type Host, type Service, type Task, byName, isWanted, levelOf, look, shortName, taskName } from "./model";
 import { Dot, Section, hostLink, serviceLink, still } from "./parts";
 
 const NAMED_TASKS = 60;
@@ -25,11 +25,13 @@ const taskOf = new WeakMap<Element, Task>();
 export function HostMap({ cluster, hosts, now, found }: MapProps) {
   const [hovered, setHovered] = useState<Task>();
   const { services } = cluster;
+  const { problems } = cluster.summary;
   const named = Object.keys(cluster.tasks).length <= NAMED_TASKS && Object.keys(cluster.nodes).length <= NAMED_HOSTS;
   const shared = { labels: useLabels(cluster), named, found, focus: hovered?.service };
   const homeless = cluster.ofNode.get("")?.filter(isWanted).length;
   // Among very many hosts, those in trouble come first.
-  const ordered = named ? hosts : hosts.toSorted((a, b) => Number(a.state === "ready") - Number(b.state === "ready"));
+  const levels = new Map(hosts.map((host) => [host, levelOf(host, problems)]));
+  const ordered = named ? hosts : hosts.toSorted((a, b) => Number(levels.get(b) === "bad") - Number(levels.get(a) === "bad"));
 
   const under = (event: Event) => taskOf.get((event.target as Element).closest("a, i")!);
   const open = (event: Event) => {
@@ -53,7 +55,7 @@ export function HostMap({ cluster, hosts, now, found }: MapProps) {
             key={host.id}
             title={host.name}
             link={hostLink(host.name)}
-            level={host.state !== "ready" ? "bad" : host.availability !== "active" ? "idle" : "ok"}
+            level={levels.get(host)!}
             note={remark(host, named)}
             tasks={cluster.ofNode.get(host.id) ?? NONE}
             {...shared}

@@ -49,7 +49,9 @@ export interface Service {
   image: string;
   mode: "replicated" | "global" | "replicated-job" | "global-job";
   wanted: number;
+  /** For a job, it includes the `completed` tasks. */
   running: number;
+  completed: number;
   ports: Port[];
   updated: string;
   update: { state: string; message: string } | null;
@@ -212,7 +214,35 @@ function regroup(before: Map<string, Task[]>, tasks: Task[], key: "node" | "serv
 }
 
 /** Whether the cluster wants this task to run, or to run once it can. */
-export const isWanted = (task: Task): boolean => task.desired === "running" || task.desired === "ready";
+export const isWanted = (task: Task): boolean =>
+  task.desired === "running" || task.desired === "ready" || (task.desired === "complete" && !hasEnded(task));
+
+const hasEnded = (task: Task): boolean => ["complete", "shutdown", "failed", "rejected", "orphaned"].includes(task.state);
+
+/** The state of a lost host's task stays "running", but nobody wants it any more. */
+export const runs = (task: Task): boolean => task.state === "running" && isWanted(task);
+
+export const isJob = (service: Service): boolean => service.mode.endsWith("job");
+
+/** Whether all tasks of a job, or of a service that runs once, have done their work. */
+export const isDone = (service: Service): boolean => service.completed > 0 && service.wanted === (isJob(service) ? service.completed : 0);
+
+/** `done`, `2 running, 1 done`, or `job` while it has nothing to do. */
+export function jobState(service: Service): string {
+  const running = service.running - service.completed;
+  if (isDone(service)) return "done";
+  if (running) return service.completed ? `${running} running, ${service.completed} done` : `${running} running`;
+  return service.wanted ? `${service.completed} of ${service.wanted} done` : "job";
+}
+
+/** The id of a host's problem has the ids of all hosts that it concerns. */
+export const concerns = (problem: Problem, host: Host): boolean => problem.id.split("/").includes(host.id);
+
+/** The colour of a host's dot. `problems`: the worst first. */
+export function levelOf(host: Host, problems: Problem[]): string {
+  if (host.state !== "ready") return "bad";
+  return problems.find((one) => concerns(one, host))?.severity ?? (host.availability === "active" ? "ok" : "idle");
+}
 
 export type Look = "running" | "starting" | "waiting" | "failed" | "done";
 

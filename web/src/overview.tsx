@@ -4,8 +4,8 @@ import { useMemo, useState } from "preact/hooks";
 import { ago, count, counted, shortImage } from "./format";
 import { LossLine } from "./losses";
 import { HostMap } from "./map";
-import { type Cluster, type Port, type Problem, type Route, type Service, byName, fitting, shortName } from "./model";
-import { Count, Dot, type PageProps, Section, Swatch, hostLink, listLink, serviceLink, still, useRows } from "./parts";
+import { type Cluster, type Host, type Port, type Problem, type Route, type Service, byName, concerns, fitting, runs, shortName } from "./model";
+import { Advice, Count, Dot, type PageProps, Section, Swatch, hostLink, listLink, serviceLink, still, useRows } from "./parts";
 import { RouteLink } from "./routes";
 import { StackRow, byStack } from "./stacks";
 import { Story } from "./events";
@@ -58,6 +58,7 @@ function Summary({ cluster }: { cluster: Cluster }) {
   const shown = all ? summary.problems : summary.problems.slice(0, FIRST_PROBLEMS);
   const size = (table: object, one: string) => counted(Object.keys(table).length, one);
   const versions = [...new Set(Object.values(nodes).map((host) => host.version || "without a version"))].sort();
+  const running = useMemo(() => Object.values(tasks).filter(runs).length, [tasks]);
   return (
     <div class="summary">
       <h1 class="state" aria-live="polite">
@@ -65,7 +66,7 @@ function Summary({ cluster }: { cluster: Cluster }) {
         {summary.text}
       </h1>
       <p class="hint">
-        {size(nodes, "host")}, {size(services, "service")}, {size(tasks, "task")}
+        {size(nodes, "host")}, {size(services, "service")}, {counted(running, "running task")}
         {!!summary.level && ` · agent ${versions.join(" and ")}, feature level ${summary.level}`}
       </p>
       <LossLine cluster={cluster} />
@@ -74,7 +75,7 @@ function Summary({ cluster }: { cluster: Cluster }) {
           {shown.map((problem) => (
             <li key={problem.kind + problem.id + problem.name} class={problem.severity}>
               <Dot level={problem.severity} />
-              <ProblemText problem={problem} />
+              <ProblemText problem={problem} hosts={Object.values(nodes).filter((host) => concerns(problem, host))} />
             </li>
           ))}
         </ul>
@@ -91,26 +92,33 @@ function Summary({ cluster }: { cluster: Cluster }) {
 const LINKS: Record<string, (name: string) => string> = {
   service: serviceLink,
   data: serviceLink,
-  node: hostLink,
-  disk: hostLink,
   volume: (name) => listLink("volumes", name),
   backup: (name) => listLink("volumes", name),
   route: (name) => listLink("routes", name),
 };
 
-const ProblemText = ({ problem }: { problem: Problem }) => (
-  <div>
-    <p>
-      {!(problem.kind in LINKS) ? (
-        <strong>{problem.name}</strong>
+/** `hosts`: those that the problem concerns. A text that names one needs no heading. */
+function ProblemText({ problem, hosts }: { problem: Problem; hosts: Host[] }) {
+  const link = hosts.length ? hostLink : LINKS[problem.kind];
+  const isHost = (word: string) => hosts.some((host) => host.name === word);
+  const words = problem.text.split(/( )/);
+  return (
+    <div>
+      {words.some(isHost) && problem.kind !== "node" ? (
+        <p>{words.map((word) => (isHost(word) ? <a href={hostLink(word)}>{word}</a> : word))}</p>
       ) : (
-        <a href={LINKS[problem.kind]!(problem.name)}>{problem.name}</a>
+        <p>
+          {link ? <a href={link(problem.name)}>{problem.name}</a> : <strong>{problem.name}</strong>}: {problem.text}
+        </p>
       )}
-      : {problem.text}
-    </p>
-    {problem.reason && <p class="reason">{problem.reason}</p>}
-  </div>
-);
+      {problem.reason && (
+        <p class="reason">
+          <Advice text={problem.reason} />
+        </p>
+      )}
+    </div>
+  );
+}
 
 function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map<string, Route[]>; now: number; query: string }) {
   const { cluster, services, routes, now, query } = props;

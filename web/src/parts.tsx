@@ -4,7 +4,7 @@ import { Component, type ComponentChildren, type VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { hue } from "./format";
 import type { Action } from "./actions";
-import type { Cluster, Problem, Service } from "./model";
+import { type Cluster, type Problem, type Service, isDone, isJob, jobState } from "./model";
 
 /** What every page gets. `act` opens the dialog of an action; it is missing for those who may only look. */
 export interface PageProps {
@@ -52,8 +52,8 @@ export const Dot = ({ level }: { level: string }) => <i class={`dot ${level}`} a
 
 /** How many tasks of a service run. */
 export function Count({ service }: { service: Service }) {
-  const { running, wanted, mode } = service;
-  if (mode.endsWith("job")) return <>{running ? `${running} running` : "job"}</>;
+  const { running, wanted } = service;
+  if (isJob(service) || isDone(service)) return <>{jobState(service)}</>;
   const level = running >= wanted ? "ok" : running ? "warning" : "bad";
   return (
     <>
@@ -66,7 +66,16 @@ export function Count({ service }: { service: Service }) {
 
 /** What is wrong with the service or host of a page, and why. */
 export const Trouble = ({ problem }: { problem: Problem | undefined }) =>
-  problem ? <span class="reason">{[problem.text, problem.reason].filter(Boolean).join(": ")}</span> : null;
+  problem ? (
+    <span class="reason">
+      <Advice text={[problem.text, problem.reason].filter(Boolean).join(": ")} />
+    </span>
+  ) : null;
+
+/** A text whose commands stand between backticks. */
+export function Advice({ text }: { text: string }) {
+  return <>{text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}</>;
+}
 
 export const Remark = ({ children }: { children: ComponentChildren }) => (
   <p class="remark">

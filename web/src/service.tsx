@@ -5,7 +5,7 @@ import { deployment, restart, rollBack, runJob, scale, updateImage } from "./act
 import { type ServiceDetail, useDetail } from "./detail";
 import { ago, counted, duration, local, shortImage } from "./format";
 import { type Line, followLogs, merged } from "./logs";
-import { type Service, type Task, compare, isWanted, look, taskName } from "./model";
+import { type Service, type Task, compare, isDone, isJob, isWanted, jobState, look, taskName } from "./model";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
 import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
@@ -23,8 +23,9 @@ export function ServicePage({ cluster, now, act, service }: Props) {
   // The sections below give the reasons for the problems of its routes and data.
   const [worst] = cluster.summary.problems.filter((one) => one.id === service.id || volumes.some(({ id }) => id === one.id));
   const problem = cluster.summary.problems.find((one) => one.id === service.id && one.kind === "service");
-  const job = service.mode.endsWith("job");
-  const state = `${service.running} of ${job ? `${counted(service.wanted, "run")} done or running` : counted(service.wanted, "task runs", "tasks run")}`;
+  const job = isJob(service);
+  const work = service.wanted || service.completed ? jobState(service) : "no run is under way";
+  const state = job || isDone(service) ? work : `${service.running} of ${counted(service.wanted, "task runs", "tasks run")}`;
   return (
     <>
       <header class="title">

@@ -245,13 +245,20 @@ def services(state: State, now: int, width: int = ALL, height: int = ALL) -> lis
     return [*table(rows, width), *more][: max(0, height)]
 
 
+def _count(service: dict[str, Any]) -> Text:
+    running, wanted = service["running"], service["wanted"]
+    if service.get("completed") and wanted == (service["completed"] if service["mode"].endswith("job") else 0):
+        return Text("done")
+    return Text(f"{running}/{wanted}", "" if running >= wanted else "red")
+
+
 def row(service: dict[str, Any], now: int) -> list[Text]:
     """Name, tasks, image, ports, and when it was deployed or its update state."""
     ports = ", ".join(f"{port['published']}→{port['target']}/{port['protocol']}" for port in service["ports"])
     update = (service["update"] or {}).get("state", "completed")
     return [
         Text(service["name"], colour(service["id"])),
-        Text(f"{service['running']}/{service['wanted']}", "" if service["running"] >= service["wanted"] else "red"),
+        _count(service),
         Text(service["image"].partition("@")[0]),
         Text(ports.replace("/tcp", "")),
         Text(age(service["updated"], now) if update.endswith("completed") else update.replace("_", " ")),

@@ -73,7 +73,8 @@ class UpdateState(Shape, frozen=True):
 
 
 class ServiceRow(Shape, frozen=True):
-    """A service, and how many of its tasks run. For jobs, completed tasks count as running."""
+    """A service, and how many of its tasks run. `completed`: how many have done their work. A job counts these as
+    running and wanted too, and another service as neither."""
 
     id: str
     name: str
@@ -82,6 +83,7 @@ class ServiceRow(Shape, frozen=True):
     mode: str
     wanted: int
     running: int
+    completed: int
     ports: list[Port]
     updated: str
     update: UpdateState | None = None

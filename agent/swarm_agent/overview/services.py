@@ -73,8 +73,10 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     live = [task for task in tasks if is_live(task)]
     mode = mode_of(service.spec)
     running, wanted = _job_counts(service, live) if mode.is_job else _counts(service, mode, live)
+    completed = sum(task.status.state is TaskState.COMPLETE for task in _of_run(service, live)) if mode.is_job else 0
     if mode is Mode.REPLICATED:
-        wanted = max(wanted - finished_slots(service, tasks), 0)
+        completed = min(finished_slots(service, tasks), wanted)
+        wanted -= completed
     failed = max((task for task in tasks if task.status.state in _FAILED), key=age_order, default=None)
     shown = {task.id: block(task) for task in tasks if is_live(task) or occupies_node(task) or task is failed}
     status = service.update_status
@@ -87,6 +89,7 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
         mode=mode.value,
         wanted=wanted,
         running=running,
+        completed=completed,
         ports=ports_of(service),
         updated=service.updated_at,
         update=UpdateState(state=status.state, message=status.message) if status and status.state else None,
@@ -158,9 +161,14 @@ def _counts(service: Service, mode: Mode, live: Sequence[Task]) -> tuple[int, in
     return sum(map(is_running, desired)), replicas_of(service) if mode is Mode.REPLICATED else len(nodes)
 
 
+def _of_run(service: Service, live: Sequence[Task]) -> list[Task]:
+    """The tasks of the job's current iteration."""
+    return [task for task in live if (task.job_iteration or service.version).index == iteration_of(service)]
+
+
 def _job_counts(service: Service, live: Sequence[Task]) -> tuple[int, int]:
     """How many tasks of the job's current iteration run or have completed, and how many should."""
-    current = [task for task in live if (task.job_iteration or service.version).index == iteration_of(service)]
+    current = _of_run(service, live)
     running = sum(task.status.state in (TaskState.RUNNING, TaskState.COMPLETE) for task in current)
     job = service.spec.mode.replicated_job
     if job is None or not current:

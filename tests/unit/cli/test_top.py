@@ -146,3 +146,12 @@ async def test_top_prints_plain_lines_without_a_terminal(door: Door, capsys: pyt
     await asyncio.to_thread(execute, agent, arguments, console_for(sys.stdout))
     printed = capsys.readouterr().out
     assert "\x1b" not in printed and "first (leader):\n" in printed and "SERVICE" in printed
+
+
+def test_a_finished_job_is_done() -> None:
+    shown = state(3, 8)
+    shown["services"]["s0"] |= {"mode": "replicated-job", "wanted": 1, "running": 1, "completed": 1}
+    shown["services"]["s1"] |= {"mode": "replicated", "wanted": 0, "running": 0, "completed": 1}
+    shown["services"]["s2"] |= {"mode": "replicated-job", "wanted": 2, "running": 2, "completed": 1}
+    done = [line.split()[0] for line in lines(shown, 120, 40) if " done " in line]
+    assert done == ["web0", "web1"]

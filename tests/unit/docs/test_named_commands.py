@@ -37,6 +37,7 @@ def test_the_programs_accept_the_commands_that_texts_name(of_docker: bool) -> No
         ("`swarmctl volume import db`", "required"),
         ("`swarm ps --format yaml`", "invalid choice"),
         ("`swarmctl deploy`", "no verb deploy"),
+        ("<code>swarm host restart {host.name}</code>", "no verb restart"),
         ("C(swarm dns web)", "only `swarmctl dns` works"),
         ("`ansible-playbook swarm.cluster.repair`", "no playbook"),
         pytest.param("`docker node delete ${name}`", "no verb delete", marks=needs_docker),

@@ -1,0 +1,74 @@
+"""What the page says about jobs and troubled hosts. Browser, gateway, API and store are real; the hosts are objects."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+from playwright.sync_api import expect
+
+from swarm_agent.gateway.run import serve_one_person
+from swarm_agent.model.objects import Fault, JobStatus, Node, Version
+from swarm_agent.model.requests import InitRequest
+from swarm_agent.model.specs import ReplicatedJob, ServiceMode
+from swarm_agent.model.states import TaskState
+from tests.simulated_page import TalkingNode
+from tests.support import browserkit
+from tests.unit.api.kit import http_engine, make_node, open_door
+from tests.unit.overview import kit
+
+
+def job(name, state):
+    service, task = kit.running(name, "n2")
+    run, mode = Version(index=1), ServiceMode(replicated_job=ReplicatedJob(max_concurrent=1, total_completions=1))
+    service = replace(service, spec=replace(service.spec, mode=mode), job_status=JobStatus(job_iteration=run))
+    status = replace(task.status, state=state)
+    return service, replace(task, job_iteration=run, desired_state=TaskState.COMPLETE, status=status)
+
+
+def fill(tx):
+    web, task = kit.running("web", "n2")
+    status = replace(task.status, state=TaskState.FAILED)
+    failed = replace(task, id="failed", desired_state=TaskState.SHUTDOWN, status=status)
+    for one in (web, failed, task, *job("migrate", TaskState.COMPLETE), *job("report", TaskState.RUNNING)):
+        tx.create(one)
+    for number in range(2, 6):
+        tx.create(make_node(f"n{number}", f"host{number}", role="worker"))
+    tx.update(replace(tx.get(Node, "n3"), faults=[Fault(check="link", peer="n4"), Fault(check="engine")]))
+
+
+@pytest.fixture
+async def address(tmp_path):
+    async with http_engine(tmp_path / "e.sock"), open_door(tmp_path, tmp_path / "e.sock", TalkingNode()) as door:
+        TalkingNode.door, said = door.path, asyncio.Queue()
+        await door.node.init(InitRequest())
+        await door.store.update(fill)
+        serving = asyncio.create_task(serve_one_person(door.path, 0, view=False, say=said.put_nowait))
+        while not (found := [word for word in (await said.get()).split() if word.startswith("http://")]):
+            pass
+        yield found[0]
+        serving.cancel()
+        await asyncio.gather(serving, return_exceptions=True)
+
+
+def look(address):
+    with browserkit.browser() as browser:
+        page = browserkit.opened(browser, address)
+        expect(page.locator(".summary")).to_contain_text("3 services, 2 running tasks", timeout=browserkit.PATIENCE)
+        for name, count in (("migrate", "done"), ("report", "1 running"), ("web", "1/1")):
+            expect(page.get_by_role("row").filter(has_text=name).locator(".count")).to_have_text(count)
+        expect(page.locator(".map .task span")).to_have_text(["report", "web"])
+
+        link = page.locator(".problems li", has_text="have no link")
+        expect(link.get_by_role("link")).to_have_text(["host3", "host4"])
+        expect(page.locator(".problems code").last).to_have_text("systemctl restart docker")
+        expect(page.locator(".map h3:has(.dot.bad) a")).to_have_text(["host3", "host4"])
+
+        link.get_by_role("link", name="host3").click()
+        expect(page.locator(".title .reason")).to_have_count(2)
+        assert page.faults == []
+
+
+async def test_the_page_counts_what_runs_and_marks_the_hosts_of_each_problem(address):
+    await asyncio.to_thread(look, address)

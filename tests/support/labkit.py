@@ -16,6 +16,7 @@ all its output, unless `check=False`. Nothing here sleeps for a fixed time: `eve
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shlex
@@ -238,6 +239,24 @@ class Lab:
             return False
         present = hosts.machines(self.home)
         return all(name in present and present[name].state == "running" for name in self.hosts)
+
+
+@contextlib.contextmanager
+def bare_lab(count: int = 3) -> Iterator[Lab]:
+    """New bare hosts. They are a lab of their own, so the usual hosts keep what other files have installed.
+
+    Meanwhile playbooks run on them. With KEEP=1 they stay afterwards.
+    """
+    command = str(ROOT / "tests" / "lab" / "lab")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("LAB_NAME", os.environ["LAB_NAME"] + "bare")
+        run([command, "down"], timeout=300)
+        try:
+            run([command, "up", "--bare", "--hosts", str(count)], timeout=1800)
+            yield Lab()
+        finally:
+            if not os.environ.get("KEEP"):
+                run([command, "down"], timeout=300)
 
 
 @pytest.fixture(scope="session")

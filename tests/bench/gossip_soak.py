@@ -1,10 +1,11 @@
-"""Counts live nodes that are declared down under CPU load, then measures recovery from a power-off.
+"""Looks for false alarms under CPU load, then measures recovery from a power-off.
 
     make bench-soak MINUTES=30      or: python -m tests.bench.gossip_soak [--minutes 30] [--hogs 2] [--kills 5]
 
 The lab has three hosts with default settings, one manager and twelve tasks. Each host runs `--hogs` busy loops for the
-whole time. The script lists the nodes every second and counts each state other than `ready`. At the end, it prints each
-agent's gossip metrics.
+whole time, and a second service is deployed again and again. The script lists the nodes and problems every second. It
+fails if a node is declared down, a check raises a problem, or one of the twelve tasks is replaced. At the end, it
+prints each agent's gossip metrics.
 
 Then, without the busy loops, it powers off one worker after another. It measures the time until all tasks are RUNNING
 on other hosts. With LAB_DEPLOYED=1, the hosts keep the agent that they already have.
@@ -15,10 +16,12 @@ from __future__ import annotations
 import argparse
 import os
 import statistics
+import sys
 import time
 from collections import Counter
 from typing import Any
 
+from tests.support.alarms import of_checks, problems
 from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
@@ -41,8 +44,18 @@ def hog(lab: Lab, count: int, seconds: float) -> None:
             host.exec(f"timeout {seconds:.0f} sh -c 'while :; do :; done' > /dev/null 2>&1 &")
 
 
-def soak(lab: Lab, manager: Host, minutes: float, hogs: int) -> None:
-    """Watch the nodes' states for `minutes` under CPU load, and print the results."""
+def deploy_again(manager: Host) -> bool:
+    """Start an update of the service `deployed`, unless one is in progress."""
+    service = manager.docker("service inspect deployed").json[0]
+    if is_due := service.get("UpdateStatus", {}).get("State") != "updating":
+        manager.docker("service update --detach --force deployed")
+    return is_due
+
+
+def soak(lab: Lab, manager: Host, minutes: float, hogs: int) -> list[str]:
+    """Watch the cluster for `minutes` under CPU load, and print the results. Returns the false alarms."""
+    manager.docker("service create --name deployed --replicas 3 --publish 8080:80 whoami", timeout=120)
+    tasks, alarms, deployments = {task["id"] for task in running(manager, "soak")}, set[str](), 0
     before = {host.name: metrics(host) for host in lab}
     hog(lab, hogs, minutes * 60)
     end = time.monotonic() + minutes * 60
@@ -56,10 +69,15 @@ def soak(lab: Lab, manager: Host, minutes: float, hogs: int) -> None:
                     down += 1
                     print(f"{time.strftime('%H:%M:%S')} {name} is {state}", flush=True)
             last[name] = state
+        alarms.update(problem["text"] for problem in of_checks(problems(manager)))
+        deployments += deploy_again(manager)
         looks += 1
         time.sleep(1.0)
     print(f"{minutes:g} minutes, {hogs} hogs per host, {looks} looks, load {os.getloadavg()[0]:.1f}: "
           f"{down} false down" + (f"; looks that were not Ready: {dict(odd)}" if odd else ""))  # fmt: skip
+    moved = tasks - {task["id"] for task in running(manager, "soak")}
+    print(f"{deployments} deployments: {len(alarms)} problems of checks, {len(moved)} tasks replaced")
+    manager.docker("service rm deployed")
     print("\n| host | " + " | ".join(COUNTERS) + " | worst loop lag, s | RSS, MiB |\n| --- |" + " --- |" * 7)
     for host in lab:
         now = metrics(host)
@@ -70,6 +88,8 @@ def soak(lab: Lab, manager: Host, minutes: float, hogs: int) -> None:
         rss = now["process_resident_memory_bytes"] / 2**20
         cells = [f"{value:.0f}" for value in grown] + [f"{now['swarm_loop_lag_seconds_worst']:.2f}", f"{rss:.0f}"]
         print(f"| {host.name} | " + " | ".join(cells) + " |")
+    down_alarms = [f"a host was declared down {down} times"] if down else []
+    return [*down_alarms, *sorted(alarms), *(f"task {task} was replaced" for task in sorted(moved))]
 
 
 def replacements(lab: Lab, manager: Host, kills: int) -> list[float]:
@@ -107,8 +127,7 @@ def main() -> None:
     try:
         manager.docker(f"service create --name soak --replicas {TASKS} --restart-delay 0s whoami", timeout=120)
         eventually(lambda: len(running(manager, "soak")) == TASKS, timeout=120)
-        if options.minutes:
-            soak(lab, manager, options.minutes, options.hogs)
+        alarms = soak(lab, manager, options.minutes, options.hogs) if options.minutes else []
         if options.kills:
             times = replacements(lab, manager, options.kills)
             print(f"\npower-off to all {TASKS} tasks RUNNING elsewhere: median {statistics.median(times):.2f} s, "
@@ -116,6 +135,8 @@ def main() -> None:
     finally:
         lab.restore()
         outside(lab)
+    if alarms:
+        sys.exit("false alarms:\n" + "\n".join(alarms))
 
 
 if __name__ == "__main__":

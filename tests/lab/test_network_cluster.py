@@ -158,6 +158,7 @@ def test_external_damage_is_repaired_and_logged(lab: Lab, host1: Host) -> None:
         f"ip link del {vxlan}": "Set vxlans",
     }
     eventually(lambda: all(http(one, BOTH) for one in lab))
+    rules = host.exec("iptables-save").out + "\n"
     for accident, told in accidents.items():
         mark = (
             host.exec("journalctl -u swarm-agent -n 1 --show-cursor --no-pager -o cat")
@@ -176,6 +177,7 @@ def test_external_damage_is_repaired_and_logged(lab: Lab, host1: Host) -> None:
 
         eventually(repaired)
         eventually(lambda: http(host, BOTH) and ask(host, "web", "http://both/"))
+    host.exec("iptables-restore", stdin=rules)  # without the engine's rules, new tasks would avoid this host
     assert len(running(host1, "web")) == 3, "no task was lost over it"
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from tests.support.records import NO_ANSWER, NO_DATABASE
 
-LIMITS = {"drain": 90, "cut_link": 90, "cut_host": 120, "kill": 150, "kill_during_drain": 180}
+LIMITS = {"drain": 90, "cut_link": 90, "cut_host": 120, "kill": 150, "kill_during_drain": 180, "engine": 180}
 """Seconds after the start of a fault in which requests may fail. Other faults may fail none."""
 
 NOTICE = 45  # seconds in which all routers must have given up the tasks of a lost host
@@ -39,6 +39,12 @@ def for_cut_link(pair, database, begun, recovered):
     ended = min(recovered, begun + LIMITS["cut_link"])
     excuses = [Excuse(begun, ended, NO_ANSWER, name) for name in pair]
     return [*excuses, Excuse(begun, ended, NO_DATABASE)] if database in pair else excuses
+
+
+def for_hung_engine(begun, recovered, *, has_database):
+    """Routers may send requests to a task that has died unseen, or that the engine's restart ends."""
+    ended = min(recovered, begun + LIMITS["engine"])
+    return [Excuse(begun, ended, outcome) for outcome in (NO_ANSWER, *[NO_DATABASE] * has_database)]
 
 
 def for_lost_host(kind, name, databases, web, begun, noticed, recovered):

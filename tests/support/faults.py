@@ -5,11 +5,12 @@ A deployment, a renewal and an agent's restart have none.
 
 import itertools
 import time
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 
-from tests.support import excuses
+from tests.support import excuses, failures
+from tests.support.alarms import MINUTE, Cause, of_checks, problems
 from tests.support.records import SITE, Site
 from tests.support.waiting import eventually
 
@@ -49,12 +50,13 @@ def is_whole(manager):
 class Faults:
     """Faults on three managers that run the tutorial's application. `rng` chooses them and their victims."""
 
-    def __init__(self, lab, reader, writers, root, rng):
+    def __init__(self, lab, reader, writers, alarms, root, rng):
         self.lab, self.reader, self.writers, self.root, self.rng = lab, reader, writers, root, rng
+        self.alarms, self.causes = alarms, []
         self.first = lab.host("host1")
         self.versions = itertools.count(1)
         self.single = [self.deploy, self.renew, self.restart_agents, self.drain_database, self.drain_any]
-        self.single += [self.kill_leader, self.cut_host, self.cut_link]
+        self.single += [self.kill_leader, self.cut_host, self.cut_link, self.hang_engine]
         self.double = [self.kill_leader_during_drain]
 
     def sequence(self):
@@ -103,6 +105,7 @@ class Faults:
         witness = next(host for host in self.lab if host is not leader)
         print(f"  {leader.name}; the database leaves {drained}")
         self.first.docker(f"node update --availability drain {drained}")
+        self.causes.append(Cause("node", (leader.name,), begun))
         leader.kill()
         eventually(lambda: nodes(witness)[leader.name]["Status"]["State"] == "down", WAIT)
         noticed = time.time()
@@ -120,10 +123,46 @@ class Faults:
         """Two hosts lose each other, but both reach the third."""
         pair, database, begun = self.rng.sample(list(self.lab.hosts), 2), self._database(), time.time()
         print(f"  between {pair}; the database is on {database}")
+        self.causes.append(Cause("link", tuple(pair), begun))
         self.lab.cut(*pair)
         time.sleep(LINK_DOWN)
         self.lab.heal()
         return excuses.for_cut_link(pair, database, begun, self.settle())
+
+    def hang_engine(self):
+        """An engine hangs, and a web task of its host dies unseen. The task must be replaced elsewhere."""
+        host = self.lab.host(self.rng.choice(sorted(serving(self.first, "web"))))
+        pid, witness = self._process_of(host, "web"), self._witness(host.name)
+        with self.noticed("engine", [host.name], failures.hung(host)) as begun:
+            host.exec(f"kill -KILL {pid}")
+            eventually(lambda: len(now := serving(witness, "web")) == 2 and host.name not in now, WAIT)
+        return excuses.for_hung_engine(begun, self.settle(), has_database=False)
+
+    @contextmanager
+    def noticed(self, kind, hosts, failure):
+        """Run the block during a failure, and yield its start. A problem must name it, and end with it."""
+        with failure:
+            self.causes.append(cause := Cause(kind, tuple(hosts), time.time()))
+            yield cause.begun - 1
+            self.await_problem()
+        repaired = time.time()
+        eventually(lambda: not any(of_checks(problems(host)) for host in self.lab), WAIT, every=1)
+        named, ended = self.alarms.named_at(cause) - cause.begun, time.time() - repaired
+        print(f"  {kind} of {' and '.join(hosts)}: named after {named:.0f} s, ended {ended:.0f} s after the repair")
+        assert named <= MINUTE
+
+    def await_problem(self):
+        """The problem that names the latest cause."""
+        cause = self.causes[-1]
+        eventually(lambda: self.alarms.named_at(cause), 2 * MINUTE)
+        return next(problem for _, problem in reversed(self.alarms.seen) if cause.is_named_by(problem))
+
+    def _process_of(self, host, service):
+        container = host.engine(f"ps --quiet --filter name=notes_{service}").lines[0]
+        return host.engine(f"inspect --format {{{{.State.Pid}}}} {container}").out
+
+    def _witness(self, name):
+        return next(host for host in self.lab if host.name != name)
 
     def _drain(self, name):
         moves, stopped = self._database() == name, time.time()
@@ -143,9 +182,10 @@ class Faults:
         return excuses.for_move(stopped, started) if moves else []
 
     def _lose(self, kind, name, break_it, repair_it):
-        witness = next(host for host in self.lab if host.name != name)
+        witness = self._witness(name)
         database, web, begun = self._database(), serving(witness, "web"), time.time()
         print(f"  {name}; the database is on {database}, the web tasks are on {web}")
+        self.causes.append(Cause("node", (name,), begun))
         break_it()
         eventually(lambda: nodes(witness)[name]["Status"]["State"] == "down", WAIT)
         noticed = time.time()

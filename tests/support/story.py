@@ -3,10 +3,11 @@
 import os
 from contextlib import closing, contextmanager
 
+from tests.support.alarms import Alarms, unnamed
 from tests.support.checked_out import commit_number
 from tests.support.faults import WAIT, Faults, is_whole
 from tests.support.reader import Reader
-from tests.support.records import Writers
+from tests.support.records import Site, Writers, violations
 from tests.support.tutorial import PAGE, start_over
 from tests.support.waiting import eventually
 
@@ -33,13 +34,27 @@ def deployed(lab, home):
 
 
 @contextmanager
-def under_load(lab, reader, rng):
+def under_load(lab, reader, rng, kind=Faults):
     """Make all hosts managers, start a client at each, and yield the faults."""
     first = lab.host("host1")
     first.docker("node promote host2 host3")
     eventually(lambda: is_whole(first), WAIT)
     root = first.exec("swarmctl route ca").out
-    with Writers(lab, root) as writers:
-        faults = Faults(lab, reader, writers, root, rng)
+    with Writers(lab, root) as writers, Alarms(lab) as alarms:
+        faults = kind(lab, reader, writers, alarms, root, rng)
         faults.settle()
         yield faults
+
+
+def broken_rules(faults, excuses, since=None):
+    """The violations among the clients' requests. With `since`, only from that index on, while they write."""
+    requests = faults.writers.requests[since:]
+    with closing(Site(faults.first, faults.root)) as site:
+        status, text = site.ask("GET")
+    assert status == 200, text
+    stored = [line.removeprefix("- ") for line in text.splitlines() if line.startswith("- record ")]
+    if since is not None:
+        sent = {request.record for request in requests}
+        stored = [record for record in stored if record in sent]
+    silent = unnamed(requests, faults.causes, faults.alarms.seen)
+    return violations(requests, excuses, stored) | ({"no problem named the cause": silent} if silent else {})

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.excuses import LIMITS, Excuse, for_cut_link, for_lost_host, for_move
+from tests.support.alarms import Cause, unnamed
+from tests.support.excuses import LIMITS, Excuse, for_cut_link, for_hung_engine, for_lost_host, for_move
 from tests.support.reader import Reader, Step, sections
 from tests.support.records import NO_ANSWER, NO_DATABASE, SAVED, Request, longest_gap, post, violations
 
@@ -32,10 +33,28 @@ def test_a_failure_needs_an_excuse_for_its_time_host_and_outcome(excuse, holds):
     assert (violations([Request("a", "host1", 10, 12, NO_ANSWER)], [excuse], ["a"]) == {}) is holds
 
 
+@pytest.mark.parametrize(
+    ("seconds", "at", "kind", "name", "holds"),
+    [
+        (70, 130, "engine", "host2", True),
+        (70, 165, "engine", "host2", False),
+        (70, 130, "engine", "host3", False),
+        (70, 130, "service", "host2", False),
+        (50, 0, "", "", True),
+    ],
+)
+def test_a_client_that_fails_for_a_minute_needs_a_problem_with_host_and_cause(seconds, at, kind, name, holds):
+    requests = [Request("a", "host1", 100 + n, 101 + n, NO_ANSWER if n % 2 else SAVED) for n in range(seconds)]
+    causes = [Cause("engine", ("host3",), 10), Cause("engine", ("host2",), 99)]
+    assert (unnamed(requests, causes, [(at, {"kind": kind, "name": name, "text": ""})]) == []) is holds
+
+
 def excuses_of(kind, seconds):
     """The widest excuses of a fault from which the product recovers after this time."""
     if kind == "drain":
         return for_move(0, seconds)
+    if kind == "engine":
+        return for_hung_engine(0, seconds, has_database=True)
     if kind == "cut_link":
         return for_cut_link(["host1", "host2"], "host1", 0, seconds)
     return for_lost_host(kind, "host1", ["host1"], ["host1"], 0, seconds, seconds)

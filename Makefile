@@ -258,6 +258,9 @@ bench-gossip: $(VENV)/.made ## the gossip on real sockets beside Debian's serf, 
 	$(BIN)/python -m tests.bench.gossip_driver
 	$(BIN)/python -m tests.bench.gossip_sizes
 
-bench-soak: $(VENV)/.made ## services come and go (CHURN_MINUTES=60), then CPU hogs run and no host may be declared down (MINUTES=30)
+bench-checks: $(VENV)/.made ## 20 minutes: what the hosts' checks cost, and how soon they name a failure (PART=growth, idle or named)
+	$(BIN)/python -m tests.bench.checks $(if $(PART),--part $(PART))
+
+bench-soak: $(VENV)/.made ## services come and go (CHURN_MINUTES=60), then CPU hogs and deployments may raise no alarm (MINUTES=30)
 	$(BIN)/python -m tests.bench.churn --minutes $(CHURN_MINUTES)
 	$(BIN)/python -m tests.bench.gossip_soak --minutes $(MINUTES)

@@ -19,8 +19,20 @@
       register: status_ready
       failed_when: false
 
+    - name: Read the problems
+      swarm.cluster.swarm_problem_info:
+      register: status_found
+      failed_when: false
+
     - name: Show problems
       ansible.builtin.debug:
         msg: >-
           {{ status_ready.problems | default([]) + shown_cluster.nodes | swarm.cluster.agent_problems
+             + status_lines
              or 'All nodes are ready and all services have their tasks.' }}
+      vars:
+        status_problems: "{{ status_found.problems | default([]) }}"
+        status_lines: >-
+          {{ status_problems | map(attribute='name') | zip(status_problems | map(attribute='text'),
+             status_problems | map(attribute='reason')) | map('select') | map('join', ': ') | list
+             + [status_found.msg | default('')] | select | list }}

@@ -149,11 +149,17 @@ def swarm_volume_info(name: str, host: dict[str, Any], arguments: dict[str, Any]
     return {"volumes": [{"name": it, "node_id": one["node"]} for one in hosts for it in one.get("volumes", ())]}
 
 
+def swarm_problem_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """List the `problems` of all hosts."""
+    hosts = [json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))]
+    return {"problems": [problem for one in hosts for problem in one.get("problems", ())]}
+
+
 ANSWERS = {
     function.__name__: function
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
-        swarm_volume_info, swarm_netcheck,
+        swarm_volume_info, swarm_problem_info, swarm_netcheck,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

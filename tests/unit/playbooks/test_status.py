@@ -29,8 +29,10 @@ def test_an_old_leader_is_reported_although_it_knows_no_versions():
 def test_the_playbook_lists_hosts_that_are_behind_or_refused(fleet):
     fleet.add("node1", member=True)
     assert "All nodes are ready" in fleet.play("playbooks/status.yml").text
-    fleet.add("node2", "workers", member=True, summary={"agent": "", "feature_level": 2})
+    hung = {"name": "node2", "text": "its engine does not answer", "reason": "restart it"}
+    fleet.add("node2", "workers", member=True, summary={"agent": "", "feature_level": 2}, problems=[hung])
     fleet.add("node3", "workers", member=True, summary={"state": "down", "message": too_old(2, 3)})
     text = fleet.play("playbooks/status.yml").text
     assert "node node2 runs an agent older than 0.5 (feature level 2)" in text, text
+    assert "node2: its engine does not answer: restart it" in text
     assert "node node3: the agent is too old for this cluster" in text and "All nodes are ready" not in text

@@ -80,7 +80,7 @@ class LayerCache:
         """Create an empty cache folder, removing what an earlier process left. Raises OSError."""
         shutil.rmtree(self._folder, ignore_errors=True)
         self._folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._folder.mkdir(mode=0o700)
+        self._folder.mkdir(mode=0o700, exist_ok=True)  # it stays on a read-only disk
 
     def expect(self, image: str) -> CachedImage:
         """Add an entry for an incoming image. Requests for it wait until the entry is filled or dropped."""

@@ -384,14 +384,14 @@ class Worker:
 
     async def _save(self) -> None:
         runners = [runner for runner in self._runners.values() if not runner.leaving]
-        await self._file.save([msgspec.structs.replace(one.task, status=one.status) for one in runners])
+        try:
+            await self._file.save([msgspec.structs.replace(one.task, status=one.status) for one in runners])
+        except OSError as error:
+            log.error("cannot write %s: %s; retrying with the next change", self._file.path, error)
 
     async def _save_loop(self) -> None:
         while True:
             await self._save_wanted.wait()
             await asyncio.sleep(SAVE_DELAY)  # batch related changes; nothing waits for the file
             self._save_wanted.clear()
-            try:
-                await self._save()
-            except OSError as error:
-                log.error("cannot write %s: %s; retrying with the next change", self._file.path, error)
+            await self._save()

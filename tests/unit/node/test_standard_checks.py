@@ -1,7 +1,6 @@
 """The tests of a host's engine, disks, firewall and tasks."""
 
 import asyncio
-import errno
 import os
 import random
 import shutil
@@ -16,17 +15,16 @@ from swarm_agent.engine import EngineHttp
 from swarm_agent.model.checks import STALLED_AFTER
 from swarm_agent.model.session import Assignments
 from swarm_agent.model.times import SECOND
-from swarm_agent.node import role_switch
 from swarm_agent.node.checks import engine, storage
 from swarm_agent.node.checks.firewall import leads_to_engine
 from swarm_agent.node.checks.progress import ProgressCheck
 from swarm_agent.worker.firewall_errors import explained
 from tests.support.waiting import until
 from tests.support.workerkit import NODE_ID, Recorder, make_task
-from tests.unit.node.whole_node import init_request
 from tests.unit.worker.model_engine import ModelEngine
 from tests.unit.worker.standalone import standalone_worker
 
+ROOT = Path(__file__).parents[3]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
@@ -98,23 +96,39 @@ async def test_a_stalled_disk_blocks_neither_the_agent_nor_its_end(tmp_path):
     await asyncio.to_thread((tmp_path / storage.FILE).read_bytes)
 
 
-async def test_a_manager_on_a_read_only_disk_says_so_and_resumes_with_its_log(hosts, monkeypatch):
+READ_ONLY_MANAGER = """
+import asyncio, pathlib, subprocess
+from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.node import role_switch
+from tests.support.waiting import until
+from tests.unit.node.whole_node import Hosts, init_request
+
+async def main(folder):
+    DataPlane.welcome, role_switch.DISK_RETRY = lambda plane, message: None, 0.05
+    hosts, state = Hosts(folder), folder / "h1" / "state"
     node = await hosts.make()
     await node.init(init_request())
-    cluster, really_open = node.manager().cluster.id, os.open
-
-    def read_only(path, *arguments, **options):
-        if Path(path).name == storage.FILE:
-            raise OSError(errno.EROFS, "Read-only file system")
-        return really_open(path, *arguments, **options)
-
-    monkeypatch.setattr(role_switch, "DISK_RETRY", 0.05)
-    monkeypatch.setattr(os, "open", read_only)
+    cluster = node.manager().cluster.id
+    subprocess.run(["mount", "--bind", "-o", "ro", state, state], check=True)
     node = await hosts.restarted()
-    await until(lambda: "cannot write to" in node.error and "Read-only file system" in node.error)
-    monkeypatch.setattr(os, "open", really_open)
-    await until(lambda: node.local_state == "active", 60)
-    assert node.manager().cluster.id == cluster
+    await until(lambda: node.error and node._starting.done())
+    print(node.error.replace(str(state), "STATE"))
+    subprocess.run(["umount", "--lazy", state], check=True)
+    await until(lambda: node.local_state == "active", describe=lambda: node.error)
+    print(node.manager().cluster.id == cluster)
+    await hosts.stop_all()
+
+asyncio.run(main(pathlib.Path("{}")))
+"""
+
+
+@needs_root
+def test_a_manager_on_a_read_only_disk_says_so_and_resumes_with_its_log(tmp_path):
+    told = in_namespaces("--mount --pid --fork --mount-proc", f"cd {ROOT}", READ_ONLY_MANAGER.format(tmp_path))
+    assert told.splitlines() == [
+        "this manager cannot write to STATE (Read-only file system); it resumes when the disk works",
+        "True",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -25,9 +25,8 @@ TRACES = "ls -d /etc/swarm-agent/{floating,address*} /run/swarm-address /etc/sys
 def user(lab, tmp_path_factory):
     with failover.initialized(lab, tmp_path_factory.mktemp("user")) as user:
         lab.images("whoami")
-        user.manager.docker(
-            "service create -d --name web --mode global -p 8080:80 -l swarm.http.host=web.test whoami", timeout=WAIT
-        )
+        options = "--no-resolve-image --mode global -p 8080:80 -l swarm.http.host=web.test"
+        user.manager.docker(f"service create -d --name web {options} whoami", timeout=WAIT)
         yield user
 
 
@@ -147,8 +146,8 @@ def health(host):
 def test_a_router_that_loses_its_link_to_a_task_gives_way_and_updates_go_on(lab, user, holder, trust):
     """The holder and the only host of "shop" lose each other. Both reach the third host."""
     far, third = (host for host in lab if host is not holder)
-    create = f"service create --name shop --constraint node.hostname=={far.name} -l swarm.http.host=shop.test whoami"
-    third.docker(create, timeout=WAIT)
+    options = f"--no-resolve-image --constraint node.hostname=={far.name} -l swarm.http.host=shop.test"
+    third.docker(f"service create --name shop {options} whoami", timeout=WAIT)
     try:
         eventually(lambda: ask(holder, "shop.test", trust), WAIT)
         lab.cut(holder.name, far.name)

@@ -61,7 +61,7 @@ def initialized(lab, folder):
         yield user
     finally:
         clear(lab)
-        play("site.yml", "--skip-tags", "cluster")  # the agent's unit differs with a floating address
+        play("site.yml", "--skip-tags", "cluster")  # a test may have reset the hosts
 
 
 @contextmanager

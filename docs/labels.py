@@ -91,8 +91,10 @@ OTHERS = {
         Row("swarm.volumes", "`abandon` lets you remove the node although it owns volumes", "volumes"),
     ],
     INTERNAL: [
+        Row("swarm.agent.reboot", "on a node's engine: why the host needs a reboot", "reboots"),
         Row("swarm.agent.version", "on a node's engine: the agent's version", "compatibility"),
         Row("swarm.cluster.content", "on a secret or config: a hash of its content", "modules"),
+        Row("swarm.cluster.reboot", "on a node: a reboot has begun", "reboots"),
         Row("swarm.cluster.registry_login", "on a service: a hash of its credentials", "registries"),
         Row("swarm.cluster.upgrade", "on a node: the upgrade has drained it", "upgrades"),
         Row("swarm.content.image swarm.content.task", "on a content folder's holder and copies", "project-folders"),

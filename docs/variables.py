@@ -29,6 +29,7 @@ GROUPS = {
     "Certificates": "certificates",
     "Membership": "cluster firewall preflight",
     "`drain.yml`, `remove_node.yml`": "node availability drain abandon drop",
+    "`reboot.yml`": "reboot",
     "`upgrade.yml`": "upgrade",
     "`backup.yml`, `restore.yml`": "backup restore snapshot",
     "`rotate_ca.yml`, `rotate_tokens.yml`": "rotate revoke",

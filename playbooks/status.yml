@@ -24,6 +24,13 @@
       register: status_found
       failed_when: false
 
+    - name: Show the hosts that need a reboot
+      ansible.builtin.debug:
+        msg: "{{ status_reboots }}"
+      vars:
+        status_reboots: "{{ shown_cluster.nodes | swarm.cluster.reboot_notes }}"
+      when: status_reboots | length > 0
+
     - name: Show problems
       ansible.builtin.debug:
         msg: >-

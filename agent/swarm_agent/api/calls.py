@@ -27,6 +27,7 @@ from . import (
     networks,
     plain_containers,
     ports,
+    reboots,
     system,
     this_node,
     volume_writes,
@@ -149,6 +150,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("GET", "/distribution/{path}/json"): ApiCall(images.distribution, when=_manager),
     # Calls of swarmctl and the web page, which Swarm does not have
     ("GET", "/swarm-agent/metrics"): ApiCall(this_node.metrics),
+    ("GET", "/swarm-agent/v1/absences/{id}"): ApiCall(on_manager="losses.of_reboot"),
     ("GET", "/swarm-agent/v1/archives/{id}"): ApiCall(archives.download),
     ("PUT", "/swarm-agent/v1/archives/{id}"): ApiCall(archives.upload),
     ("GET", "/swarm-agent/v1/copies/{id}"): ApiCall(folders.written),
@@ -183,6 +185,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("POST", "/swarm-agent/v1/ports/{id}"): ApiCall(ports.connect),
     ("POST", "/swarm-agent/v1/rebalance"): ApiCall(on_manager="operations.rebalance"),
     ("GET", "/swarm-agent/v1/handover/{id}"): ApiCall(on_manager="backups.handover"),
+    ("GET", "/swarm-agent/v1/reboot"): ApiCall(reboots.need),
     ("GET", "/swarm-agent/v1/recovery/{id}"): ApiCall(on_manager="backups.recovery"),
     ("POST", "/swarm-agent/v1/restore"): ApiCall(this_node.restore),
     ("POST", "/swarm-agent/v1/retired/{id}/revive"): ApiCall(on_manager="deployments.revive"),

@@ -1,4 +1,8 @@
-"""GET /swarm-agent/v1/losses[/NODE][?stack=NAME]: what the loss of each host, or of one, would cost."""
+"""What it would cost to be without a host.
+
+GET /swarm-agent/v1/losses[/NODE][?stack=NAME]   the loss of each host, or of one
+GET /swarm-agent/v1/absences/NODE[?names=0]      a reboot; without names for a client that only follows its progress
+"""
 
 from __future__ import annotations
 
@@ -7,13 +11,16 @@ import contextlib
 import time
 from functools import partial
 
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.routes import routed
+from swarm_agent.manager.loss import absence
 from swarm_agent.manager.loss.report import is_of, predict
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.routes import probe
 from swarm_agent.model.errors import FailedPrecondition
 from swarm_agent.model.kinds import KINDS
+from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
 from swarm_agent.transfers.threads import in_thread
 
@@ -35,6 +42,17 @@ async def report(context: Context) -> Response:
     work = partial(
         predict, objects, addresses, time.time_ns(), only=only, stack=stack, has_time=lambda: time.monotonic() < end
     )
+    return json_response(await asyncio.wrap_future(in_thread(work)))
+
+
+async def of_reboot(context: Context) -> Response:
+    view = await context.store.read()
+    node = find(view, Node, context.term)
+    levels.require(view, V0_7, "a planned reboot")
+    with_names = context.request.query.get("names") != "0"
+    names = {name for _service, wanted in routed(view) if with_names for name in wanted.hosts}
+    objects = [one for kind in KINDS for one in view.all(kind)]
+    work = partial(absence.predict, objects, await _resolve(names), time.time_ns(), node)
     return json_response(await asyncio.wrap_future(in_thread(work)))
 
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model import reboots
 from swarm_agent.model.checks import storage_fails
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.raft.driver import RaftNode
@@ -72,8 +73,8 @@ def _successor(nodes: Mapping[int, Node], status: Status, *, must_go: bool) -> i
     return max(candidates, key=lambda member: member.match).id if candidates else 0
 
 
-def _handicap(node: Node) -> tuple[bool, bool]:
-    return storage_fails(node), node.spec.availability == DRAIN
+def _handicap(node: Node) -> tuple[bool, bool, bool]:
+    return reboots.LABEL in node.spec.labels, storage_fails(node), node.spec.availability == DRAIN
 
 
 def can_remove(raft_id: int, status: Status) -> bool:

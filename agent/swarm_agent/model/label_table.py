@@ -18,6 +18,7 @@ from . import (
     merged_folders,
     notify_settings,
     project_folders,
+    reboots,
     router_settings,
     routes,
     runs,
@@ -85,8 +86,9 @@ _ROWS = (
     *_internal(Place.MOUNT, V0_3, kept_folders.FOLDER, project_folders.PATH, project_folders.OWNER),
     *_internal(Place.MOUNT, V0_7, merged_folders.FILES, merged_folders.ORDER),
     *_internal(Place.NODE, V0_3, "swarm.cluster.upgrade"),
+    *_internal(Place.NODE, V0_7, reboots.LABEL),
     *_internal(Place.SECRET, V0_3, "swarm.cluster.content", "swarm.deploy.holder"),
-    *_internal(Place.HOST, V0_3, "swarm.agent.version", "swarm.volumes.holder"),
+    *_internal(Place.HOST, V0_3, "swarm.agent.version", reboots.NEEDED, "swarm.volumes.holder"),
     *_internal(Place.HOST, V0_3, "swarm.content.image", "swarm.content.task"),
 )
 

@@ -9,12 +9,13 @@ from msgspec.structs import replace
 
 from swarm_agent import __version__
 from swarm_agent.dataplane.host_use import host_uses
-from swarm_agent.model import levels
+from swarm_agent.model import levels, reboots
 from swarm_agent.model.encryption import described
 from swarm_agent.model.host_use import HostUse
 from swarm_agent.model.objects import AgentDescription, NodeDescription
 from swarm_agent.network.kernel import wireguard
 
+from . import reboot_need
 from .local_node import LocalNode
 from .workload import Workload
 
@@ -58,5 +59,8 @@ class Describer:
         lacking = await asyncio.to_thread(wireguard.available)
         uses = await host_uses(worker.engine, state.advertise, state.data_path)
         of_engine = await worker.describe()
+        if reason := await asyncio.to_thread(reboot_need.reason):
+            engine = replace(of_engine.engine, labels={**of_engine.engine.labels, reboots.NEEDED: reason})
+            of_engine = replace(of_engine, engine=engine)
         short = await self._workload.upkeep.check_disks(worker.data_root())
         return described(replace(of_engine, short_disks=short), lacking), uses

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import argparse
 
+from ansible_collections.swarm.cluster.plugins.module_utils.absence import COSTS
+
 from swarm_cli.arguments import Commands, add_drop_writes, add_format, add_verb, positive
 
-from . import joining, listing, maintenance, remembered
+from . import joining, listing, maintenance, rebooting, remembered
 
 _ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
 _NO_FIREWALL = "open no port in these servers' own firewalls"
@@ -23,7 +25,7 @@ def add_commands(commands: Commands) -> None:
     init.add_argument("--no-firewall", action="store_true", help=_NO_FIREWALL)
     init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
 
-    _add_host_verbs(_group(commands, "host", "list, add, drain and remove hosts"))
+    _add_host_verbs(_group(commands, "host", "list, add, drain, reboot and remove hosts"))
 
     upgrade = _with_playbook(add_verb(commands, "upgrade", maintenance.upgrade, "install this version on all hosts"))
     upgrade.add_argument("--drain", action="store_true", help="move each host's tasks away first")
@@ -50,6 +52,20 @@ def _add_host_verbs(verbs: Commands) -> None:
     for verb in (drain, activate, remove):
         verb.add_argument("name", metavar="HOST", help="its name, its address in the inventory, or its node's id")
         _add_timeout(_with_playbook(verb))
+    _add_reboot(add_verb(verbs, "reboot", rebooting.reboot, "reboot hosts in turn, without an outage"))
+
+
+def _add_reboot(parser: argparse.ArgumentParser) -> None:
+    parser.set_defaults(interrupted=rebooting.UNFINISHED)
+    parser.add_argument("names", nargs="*", metavar="HOST", help="its name or its address in the inventory")
+    parser.add_argument("--all", dest="every", action="store_true", help="reboot all hosts of the inventory")
+    parser.add_argument("--if-needed", action="store_true", help="skip the hosts whose updates need no reboot")
+    accept = f"accept this cost of a host's absence: {', '.join(COSTS)}"
+    parser.add_argument("--accept", action="append", choices=COSTS, metavar="COST", help=accept)
+    parser.add_argument("--ignore-service", action="append", metavar="NAME", help="go on even if it lacks tasks")
+    parser.add_argument("--dry-run", action="store_true", help="show the costs, and change nothing")
+    add_drop_writes(parser)
+    parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="the limit of each wait (default: 600)")
 
 
 def _add_cluster_verbs(verbs: Commands) -> None:

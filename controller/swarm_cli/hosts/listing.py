@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils.absence import has_begun, reboot_text
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import ROUTER_LABEL
@@ -20,6 +21,11 @@ def list_hosts(form: str, client: Client, output: Output) -> None:
         output.json(nodes)
     else:
         _print_nodes(nodes, output)
+        output.warn(
+            f"the reboot of {node['hostname']} has not ended; if no command is at work, finish it with "
+            f"`swarm host reboot {node['hostname']}`"
+            for node in filter(has_begun, nodes)
+        )
 
 
 def list_clusters(form: str, output: Output) -> None:
@@ -52,7 +58,8 @@ def _print_nodes(nodes: Iterable[dict[str, Any]], output: Output) -> None:
             "yes" if node["labels"].get(ROUTER_LABEL) == "true" else "no",
             node["agent"] or "-",
             node["engine"],
+            reboot_text(node),
         )
         for node in nodes
     ]
-    output.table(("HOST", "ADDRESS", "ROLE", "STATE", "AVAILABILITY", "ROUTER", "AGENT", "ENGINE"), rows)
+    output.table(("HOST", "ADDRESS", "ROLE", "STATE", "AVAILABILITY", "ROUTER", "AGENT", "ENGINE", "REBOOT"), rows)

@@ -81,6 +81,11 @@ swarm_drain_timeout: >-
      else 300 }}
 swarm_abandon_volumes: false
 swarm_drop_writes: false
+swarm_reboot_hosts: []
+swarm_reboot_if_needed: false
+swarm_reboot_accept: []
+swarm_reboot_ignore_services: []
+swarm_reboot_timeout: 600
 swarm_upgrade_serial: "1"
 swarm_upgrade_drain: >-
   {{ upgrade_drain if q("ansible.builtin.varnames", "^upgrade_drain$")

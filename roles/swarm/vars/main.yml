@@ -254,6 +254,31 @@ swarm_variables:
     default: false
 
   # upgrade.yml
+  swarm_reboot_hosts:
+    description: The inventory names of the hosts that C(reboot.yml) reboots, or C(all).
+    type: list
+    elements: str
+    default: []
+  swarm_reboot_if_needed:
+    description: Whether C(reboot.yml) skips the hosts whose updates need no reboot.
+    type: bool
+    default: false
+  swarm_reboot_accept:
+    description: >-
+      The costs of a host's absence that C(reboot.yml) accepts, out of C(volume), C(service), C(router), C(manager) and
+      C(quorum).
+    type: list
+    elements: str
+    default: []
+  swarm_reboot_ignore_services:
+    description: Services that are allowed to have missing tasks before and after a reboot.
+    type: list
+    elements: str
+    default: []
+  swarm_reboot_timeout:
+    description: Seconds for each wait of a reboot, for the tasks to move, the host to boot and its services to return.
+    type: int
+    default: 600
   swarm_upgrade_serial:
     description: Number or percentage of workers to upgrade at a time. Managers are always upgraded one at a time.
     type: str

@@ -62,6 +62,14 @@ def test_a_drained_leader_hands_over_to_a_manager_that_is_not_drained():
     assert plan([drained, node(2), node(3)], led_by_1(member(1), member(2, active=False), member(3))).successor == 3
 
 
+def test_a_leader_that_reboots_hands_over_and_does_not_get_the_lead_back():
+    def rebooting(id_):
+        return replace(node(id_), spec=replace(node(id_).spec, labels={"swarm.cluster.reboot": "boot"}))
+
+    assert plan([rebooting(1), node(2, availability="drain"), node(3, availability="drain")], THREE).successor
+    assert not plan([node(1, availability="drain"), rebooting(2), node(3, availability="drain")], THREE).successor
+
+
 def test_drained_managers_lead_when_there_are_no_others():
     """Managers are often drained permanently, so that they run no tasks."""
     nodes = [node(id_, availability="drain") for id_ in (1, 2, 3)]

@@ -6,10 +6,12 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.model import limits, times
+from swarm_agent.manager.scheduler.mobility import to_spread
+from swarm_agent.model import limits, reboots, times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.label_rules import Place
 from swarm_agent.model.objects import Cluster, Node, Task, TaskStatus
+from swarm_agent.model.routes import LEAVING
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
@@ -47,7 +49,29 @@ def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: 
             raise FailedPrecondition("attempting to demote the last manager of the swarm")
         if not can_remove(node.id):
             raise FailedPrecondition("can't remove member from the raft: this would result in a loss of quorum")
+    if reboots.LABEL in spec.labels and reboots.LABEL not in node.spec.labels:
+        _check_no_other_reboot(tx)
+    if spec.availability != node.spec.availability and reboots.LABEL in node.spec.labels:
+        spec = _end_reboot(tx, node, spec)
     return tx.update(replace(node, spec=spec, version=node.version_read(version)))
+
+
+def _check_no_other_reboot(tx: Tx) -> None:
+    """Two users may each have found that the cluster can spare one host."""
+    for other in tx.all(Node):
+        if reboots.LABEL in other.spec.labels:
+            raise FailedPrecondition(f"the reboot of {other.description.hostname or other.id} has not ended")
+
+
+def _end_reboot(tx: Tx, node: Node, spec: NodeSpec) -> NodeSpec:
+    """Any change of availability ends a reboot, so `docker node update` also cleans up after an interrupted one."""
+    if reboots.is_rebooting(node) and spec.availability == "active":
+        for service in to_spread(tx, node.id):
+            tx.update(replace(service, rebalance=tx.now))
+    kept = {name: value for name, value in spec.labels.items() if name != reboots.LABEL}
+    if kept.get(LEAVING) == reboots.LEAVING_VALUE:
+        del kept[LEAVING]
+    return replace(spec, labels=kept)
 
 
 def remove_node(

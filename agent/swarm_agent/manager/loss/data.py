@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterator, Sequence
 
 from swarm_agent.manager.backups import survivors as backups
 from swarm_agent.manager.orchestrator.slots import is_replicated_by_slots
 from swarm_agent.manager.predicates import is_live, mode_of
+from swarm_agent.manager.scheduler.mobility import host_folders
 from swarm_agent.manager.volumes.records import by_name, found_on, names_of
 from swarm_agent.model.backups import BackupState, Snapshot
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
@@ -21,7 +21,6 @@ from .rehearsal import Rehearsal
 from .replicas import SPREAD, is_replica
 from .services import survivors
 
-_ON_EVERY_HOST = ("/dev/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/", "/etc/localtime/", "/etc/timezone/")
 _OWN_DATA = f"keep the data in a volume with {LABEL}={MANAGED} and backups, or set {LABEL}={LOCAL} if it need not last"
 
 
@@ -93,12 +92,6 @@ def unmanaged(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
             yield LossFinding(
                 "volume", name, WARNING if is_everywhere else BAD, text, _OWN_DATA, f"all data of volume {name}"
             )
-    for path in sorted({path for task in here if is_live(task) and not is_everywhere for path in _binds(task)}):
+    for path in sorted({path for task in here if is_live(task) and not is_everywhere for path in host_folders(task)}):
         text = f"{user} mounts {path} of this host; unless that is shared storage, other hosts have other files or none"
         yield LossFinding("folder", path, WARNING, text, _OWN_DATA, f"the files in {path}")
-
-
-def _binds(task: Task) -> list[str]:
-    container = task.spec.container_spec
-    paths = (posixpath.normpath(one.source) for one in (container.mounts if container else ()) if one.type == "bind")
-    return [path for path in paths if not f"{path}/".startswith(_ON_EVERY_HOST)]

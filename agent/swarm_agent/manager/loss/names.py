@@ -51,6 +51,11 @@ def _unknown(name: str, address: str) -> LossFinding:
     return LossFinding("name", name, WARNING, f"{text}, so its fate is unknown", remedy, f"perhaps {name}")
 
 
+def is_unknown(finding: LossFinding) -> bool:
+    """Whether the cluster cannot tell where the name leads."""
+    return finding.cost == f"perhaps {finding.name}"
+
+
 def _addresses(node: Node) -> set[str]:
     return {
         node.status.addr,

@@ -12,10 +12,13 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from swarm_agent.manager.images.holdings import missing_images
+from swarm_agent.manager.orchestrator import evacuation
 from swarm_agent.manager.orchestrator.dependencies import Gate
 from swarm_agent.manager.orchestrator.restart import heal
 from swarm_agent.manager.orchestrator.service_plan import ServicePlan
+from swarm_agent.manager.orchestrator.tasks import Cause
 from swarm_agent.manager.predicates import is_live, node_is_lost
+from swarm_agent.manager.scheduler import mobility
 from swarm_agent.manager.scheduler.core import Scheduler, SchedulerCore
 from swarm_agent.model.objects import Node, Service, Stored, Task, TaskStatus, Version
 from swarm_agent.model.states import TaskState
@@ -62,12 +65,35 @@ def rehearse(tables: Tables, node: Node, now: int) -> Rehearsal:
     managers = tx.find(Node, manages="yes")
     result = Rehearsal(node, now, tables.view(), tx, sum(map(_votes, managers)), len(managers), {})
     if result.has_quorum and (new := _replace(tx, node, now)):
-        _schedule(tx, now)
-        while sum(_start(tx, id_, now) for id_ in new):  # one start can allow another
-            pass
-        for task in filter(None, (tx.get(Task, id_) for id_ in new)):
-            result.replacements.setdefault(task.service_id, []).append(task)
+        result.replacements.update(_run(tx, new, now))
     return result
+
+
+def rehearse_reboot(tables: Tables, node: Node, now: int) -> Rehearsal:
+    """The tasks without data move while the node is still up, so they need no quorum without it."""
+    tx = Tx(tables, {}, Version(), rfc3339(now))
+    paused = tx.update(replace(node, spec=replace(node.spec, availability="pause")))
+    new, rng = list[str](), random.Random(node.id)
+    for service in mobility.services_on(tx, node.id):
+        plan = ServicePlan(tx, service, now=now, rng=rng)
+        for task in evacuation.tasks_on(tx, service, node.id):
+            if mobility.may_move(service, task):
+                new.append(plan.create_after(task, Cause.REBALANCE, status=TaskStatus(state=TaskState.PENDING)).id)
+    replacements = _run(tx, new, now) if new else {}
+    tx.update(replace(paused, status=replace(node.status, state="down")))
+    managers = tx.find(Node, manages="yes")
+    return Rehearsal(node, now, tables.view(), tx, sum(map(_votes, managers)), len(managers), replacements)
+
+
+def _run(tx: Tx, new: list[str], now: int) -> dict[str, list[Task]]:
+    """Schedule and start the tasks with these ids. Returns them by service id."""
+    _schedule(tx, now)
+    while sum(_start(tx, id_, now) for id_ in new):  # one start can allow another
+        pass
+    by_service: dict[str, list[Task]] = {}
+    for task in filter(None, (tx.get(Task, id_) for id_ in new)):
+        by_service.setdefault(task.service_id, []).append(task)
+    return by_service
 
 
 def _votes(node: Node) -> bool:

@@ -6,6 +6,8 @@ Automatic mode moves only one task in the cluster at a time, and only while the 
 node does not cause moves.
 
 A move replaces a task in the same way as a drain. The restart supervisor completes it.
+
+This loop also empties the nodes that are about to reboot (evacuation.py). Rebalancing waits meanwhile.
 """
 
 from __future__ import annotations
@@ -17,12 +19,13 @@ from collections.abc import Iterable
 
 import msgspec
 
-from swarm_agent.manager.predicates import Mode, accepts_tasks, has_ended, is_live, is_running, mode_of
+from swarm_agent.manager.predicates import Mode, accepts_tasks, has_ended, is_live, is_running, mode_of, occupies_node
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.manager.scheduler.node_set import NodeSet
 from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.objects import Cluster, Node, Service, Task
+from swarm_agent.model.reboots import is_rebooting
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.store import Store
@@ -31,6 +34,7 @@ from swarm_agent.store.view import Change, View
 
 from .defaults import update_config
 from .dependencies import Gate
+from .evacuation import evacuate
 from .rebalance import Move, find_move, not_moved_since, why_not
 from .service_plan import ServicePlan
 from .tasks import Cause
@@ -68,7 +72,8 @@ class Rebalancer(SingleLoop):
     def _changed(self, changes: list[Change]) -> None:
         if any(it.kind is Node and accepts_tasks(it.old) != accepts_tasks(it.new) for it in changes):
             self._stable_from = self._clock() + STABLE_PERIOD
-        if self._active or any(change.kind in (Cluster, Service) for change in changes):
+        begins_reboot = any(it.kind is Node and is_rebooting(it.new) for it in changes)
+        if self._active or begins_reboot or any(change.kind in (Cluster, Service) for change in changes):
             super()._changed(changes)
 
     async def reconcile(self) -> None:
@@ -77,11 +82,24 @@ class Rebalancer(SingleLoop):
         view = self._store.view()
         requested = [service for service in view.all(Service) if service.rebalance]
         auto = any(cluster.spec.labels.get(REBALANCE) == "auto" for cluster in view.all(Cluster))
-        self._active = auto or bool(requested)
-        if requested:
+        leaving = [node.id for node in view.all(Node) if is_rebooting(node) and _has_tasks(view, node)]
+        self._active = auto or bool(requested or leaving)
+        if leaving:
+            await self._evacuate(view, leaving[0])
+        elif requested:
             await self._run_requested(view, requested)
         elif auto:
             await self._run_automatic(view)
+
+    async def _evacuate(self, view: View, node_id: str) -> None:
+        self.every = PERIOD / SECOND  # a move that has failed is repeated without a further change
+        nodes = await self._load_node_set(view)
+
+        def write(tx: Tx) -> None:
+            if is_rebooting(tx.get(Node, node_id)):
+                evacuate(tx, node_id, nodes, now=self._clock(), rng=self._rng)
+
+        await self._store.update(write)
 
     async def _load_node_set(self, view: View) -> NodeSet:
         nodes, now = NodeSet(), self._clock()
@@ -161,6 +179,10 @@ class Rebalancer(SingleLoop):
             plan.desire(task, TaskState.SHUTDOWN)
         state = TaskState.RUNNING if start_first else TaskState.READY
         return plan.create_after(task, Cause.REBALANCE, desired_state=state).id
+
+
+def _has_tasks(view: View, node: Node) -> bool:
+    return any(task.service_id and is_live(task) and occupies_node(task) for task in view.find(Task, node_id=node.id))
 
 
 def set_requests(tx: Tx, service_ids: Iterable[str], when: str) -> None:

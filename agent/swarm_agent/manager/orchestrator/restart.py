@@ -38,6 +38,7 @@ from swarm_agent.manager.predicates import (
 )
 from swarm_agent.model.extensions import follows_compose
 from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.reboots import is_rebooting
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 
@@ -79,7 +80,7 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
         if has_ended(task):
             if not (plan.mode.is_job and task.status.state is TaskState.COMPLETE):
                 _replace_ended(plan, task, tasks)
-        elif task.node_id and node_is_lost(plan.node_of(task)):
+        elif task.node_id and node_is_lost(plan.node_of(task)) and not _awaits_reboot(plan, task):
             _evict(plan, task, tasks, Cause.NODE_LOST)
         elif loses_volume(plan, task):
             _follow_volume(plan, task, tasks)
@@ -93,6 +94,11 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
     for task in plan.current(tasks):
         if is_live(task) and is_waiting(task) and not has_ended(task):
             _start_when_due(plan, task, tasks)
+
+
+def _awaits_reboot(plan: ServicePlan, task: Task) -> bool:
+    """Whether the task waits for the node that has its data (evacuation.py)."""
+    return is_rebooting(plan.node_of(task)) and not was_assigned(task)
 
 
 def _is_settled(plan: ServicePlan, tasks: Sequence[Task]) -> bool:

@@ -3,6 +3,7 @@ requires_ansible: ">=2.16.0"
 # A play sets `module_defaults: {group/swarm.cluster.cluster: {socket: …}}` once for all modules that talk to a cluster.
 action_groups:
   cluster:
+    - swarm_absence
     - swarm_cluster
     - swarm_config
     - swarm_config_info
@@ -17,6 +18,7 @@ action_groups:
     - swarm_node_info
     - swarm_problem_info
     - swarm_ready
+    - swarm_reboot
     - swarm_secret
     - swarm_secret_info
     - swarm_service

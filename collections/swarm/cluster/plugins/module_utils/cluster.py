@@ -26,6 +26,7 @@ def node_summary(node):
         "message": read(node, "Status.Message") or "",
         "agent": read(node, "Description.Agent.Version") or "",
         "feature_level": read(node, "Description.Agent.FeatureLevel") or 0,
+        "reboot": (read(node, "Description.Engine.Labels") or {}).get("swarm.agent.reboot", ""),
     }
 
 

@@ -317,6 +317,8 @@ def _arguments(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str,
         *("--env", "container=docker"),
         *("--env", f"LAB_AUTHORIZED_KEY={key}"),
         *("--env", f"LAB_RESOLVER={_RESOLVER}"),
+        # A reboot from inside ends the first process with SIGHUP. The engine restarts no container after `docker kill`.
+        *("--restart", "on-failure"),
         *("--stop-signal", "SIGRTMIN+3"),
         image,
         "/usr/local/sbin/lab-init",

@@ -1,0 +1,97 @@
+"""What a reboot of a host would cost. Unlike a loss, it is planned and ends: tasks move first, and data returns."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.orchestrator import evacuation
+from swarm_agent.manager.predicates import is_running, mode_of
+from swarm_agent.manager.routes.floating import floating_addresses
+from swarm_agent.manager.scheduler import mobility
+from swarm_agent.model.losses import BAD, OK, SEVERITIES, WARNING, LossFinding
+from swarm_agent.model.objects import Node, Service, Stored, Task
+from swarm_agent.model.reboots import Absence
+from swarm_agent.model.volume_labels import local_mounts, mounts_of
+from swarm_agent.model.words import counted, listed
+
+from . import names
+from .rehearsal import Rehearsal, copy_of, rehearse_reboot
+from .replicas import is_replica
+from .services import survivors
+
+
+def predict(objects: Sequence[Stored], addresses: Mapping[str, Collection[str]], now: int, node: Node) -> Absence:
+    run = rehearse_reboot(copy_of(objects), node, now)
+    found = [*_of_managers(run), *_of_names(run, addresses)]
+    for service in mobility.services_on(run.before, node.id):
+        found += _of_service(run, service)
+    held = (one.address for one in floating_addresses(run.before) if run.host in one.holders and one.standby)
+    return Absence(
+        findings=sorted(found, key=lambda one: SEVERITIES.index(one.severity)),
+        remaining=dict(evacuation.remaining(run.before, node)),
+        unsettled=dict(evacuation.unsettled(run.before, node)),
+        floating=next(held, ""),
+    )
+
+
+def _of_managers(run: Rehearsal) -> Iterator[LossFinding]:
+    if run.has_quorum:
+        return
+    effect = "other hosts' tasks keep running, but nothing can change or restart until it is back"
+    if run.managers == 1:
+        yield LossFinding("manager", "", BAD, f"{run.host} is the only manager: {effect}", "run three managers")
+    else:
+        text = f"the quorum is lost with {run.managers_left} of {run.managers} managers left: {effect}"
+        remedy = "run three managers" if run.managers < 3 else "start the managers that are down"
+        yield LossFinding("quorum", "", BAD, text, remedy)
+
+
+def _of_names(run: Rehearsal, addresses: Mapping[str, Collection[str]]) -> Iterator[LossFinding]:
+    """A name whose fate is unknown only gets a warning: behind a load balancer, every name is such a one."""
+    for finding in names.findings(run, addresses):
+        if finding.severity != OK:
+            yield replace(finding, kind="router", severity=WARNING if names.is_unknown(finding) else BAD, cost="")
+
+
+def _of_service(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
+    name, mode = service.spec.name, mode_of(service.spec)
+    here = [task for task in evacuation.tasks_on(run.before, service, run.node.id) if is_running(task)]
+    if not here:
+        return
+    kept, _lost = survivors(run, service)
+    moved = sum(map(is_running, run.replacements.get(service.id, ())))
+    with_data = [task for task in here if mobility.has_data(service, task)]
+    if mode.is_job:
+        yield LossFinding("service", name, WARNING, f"the reboot waits for the end of job {name}")
+    elif kept and mode.is_per_node:
+        yield LossFinding("service", name, OK, f"{name} keeps running on {counted(kept, 'other host')}")
+    elif with_data:
+        yield _of_data(run, service, with_data, kept)
+    elif not kept + moved:
+        text = f"{name} stops until {run.host} is back, because no other host can run it"
+        yield LossFinding("service", name, BAD, text, "make room on another host, or relax its constraints")
+    elif kept + len(here) == 1 and not evacuation.starts_first(service):
+        text = f"{name} is down while its only task moves"
+        yield LossFinding("service", name, BAD, text, "run two replicas, or give it the update order start-first")
+    elif moved < len(here):
+        text = f"{name} runs {kept + moved} of {kept + len(here)} tasks until {run.host} is back"
+        yield LossFinding("service", name, WARNING, text)
+    else:
+        yield LossFinding("service", name, OK, f"{name}: {counted(moved, 'task moves', 'tasks move')} first")
+
+
+def _of_data(run: Rehearsal, service: Service, tasks: Sequence[Task], kept: int) -> LossFinding:
+    name = service.spec.name
+    volumes = {volume for task in tasks for volume in mounts_of(task) or [it.source for it in local_mounts(task.spec)]}
+    if kept and all(is_replica(run, service, volume) for volume in volumes):
+        text = f"{name} runs {kept} of {kept + len(tasks)} tasks until {run.host} is back"
+        return LossFinding("volume", name, OK if volumes else WARNING, text)
+    folders = {path for task in tasks for path in mobility.host_folders(task)}
+    data = listed([*(f"volume {volume}" for volume in sorted(volumes)), *sorted(folders)])
+    who = f"{counted(len(tasks), 'task')} of {name}" if kept else name
+    verb = "pause" if kept and len(tasks) > 1 else "pauses"
+    text = f"{who} {verb} until {run.host} is back, because the host has {data}"
+    remedy = f"move the volume first with `swarmctl volume move {tasks[0].claims[0].name}`" if tasks[0].claims else ""
+    return LossFinding("volume", name, BAD, text, remedy)

@@ -1,0 +1,64 @@
+---
+# Reboots hosts one at a time: workers first, the leader last. It stops before a reboot that would cost more than you have
+# accepted. After a failure, run it again: it first finishes the reboot that has begun.
+#   ansible-playbook playbooks/reboot.yml -e swarm_reboot_hosts=all --check
+#   ansible-playbook playbooks/reboot.yml -e swarm_reboot_hosts=all -e swarm_reboot_if_needed=true
+#   ansible-playbook playbooks/reboot.yml -e swarm_reboot_hosts=host2,host3 -e swarm_reboot_accept=volume
+- name: Find a manager
+  ansible.builtin.import_playbook: find_manager.yml
+
+- name: Choose the hosts
+  hosts: swarm_answering[0]
+  gather_facts: false
+  roles:
+    - role: swarm
+  vars:
+    reboot_known: "{{ groups['managers'] | union(groups['workers'] | default([])) }}"
+    reboot_named: "{{ swarm_reboot_hosts.split(',') if swarm_reboot_hosts is string else swarm_reboot_hosts }}"
+  tasks:
+    - name: Check the names of the hosts
+      ansible.builtin.assert:
+        that: reboot_named == ['all'] or (reboot_named | length > 0 and reboot_named is subset(reboot_known))
+        fail_msg: Set swarm_reboot_hosts to all, or to some of {{ reboot_known | sort | join(', ') }}.
+        quiet: true
+
+    - name: Remember the hosts
+      ansible.builtin.add_host:
+        name: "{{ item }}"
+        groups: [reboot_chosen]
+      loop: "{{ reboot_known if reboot_named == ['all'] else reboot_named }}"
+      changed_when: false
+
+- name: Plan the reboots
+  hosts: reboot_chosen
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  roles:
+    - role: swarm
+  tasks:
+    - name: Plan the reboots
+      ansible.builtin.import_tasks: tasks/reboot_plan.yml
+
+- name: Reboot the hosts
+  hosts: "{{ 'reboot_in_turn' if 'reboot_in_turn' in groups else 'all:!all' }}"
+  become: true
+  gather_facts: false
+  serial: 1
+  max_fail_percentage: 0
+  roles:
+    - role: swarm
+  vars:
+    reboot_asked: "{{ groups['swarm_answering'] | reject('eq', inventory_hostname) | first | default(inventory_hostname) }}"
+    reboot_turn: "{{ reboot_turns | selectattr('host', 'eq', inventory_hostname) | first }}"
+  tasks:
+    - name: Reboot the host
+      ansible.builtin.import_tasks: tasks/reboot_host.yml
+
+- name: Show the cluster
+  hosts: swarm_answering[0]
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Show the cluster
+      ansible.builtin.include_tasks: tasks/show_cluster.yml

@@ -1,0 +1,77 @@
+"""The decisions of reboot.yml. sim/test_reboot.py covers the tasks, and operations/test_reboot.py real hosts."""
+
+import socket
+from pathlib import Path
+
+import pytest
+from ansible.errors import AnsibleFilterError
+from ansible_collections.swarm.cluster.plugins.filter.reboots import reboot_notes, reboot_turns
+from ansible_collections.swarm.cluster.plugins.module_utils import reboot
+from ansible_collections.swarm.cluster.plugins.module_utils.absence import LABEL, reboot_text, refusal
+
+
+def node(name, role="worker", **fields):
+    usual = {"leader": False, "labels": {}, "feature_level": 5, "state": "ready", "reboot": ""}
+    return {"id": f"{name}-id", "hostname": name, "role": role, **usual, **fields}
+
+
+def host(name, **fields):
+    return {"node_id": f"{name}-id", "hostname": name, "boot": "now", "needed": "", **fields}
+
+
+def test_a_host_that_cannot_tell_is_not_shown_as_needing_no_reboot():
+    nodes = [node("a"), node("b", feature_level=4), node("c", state="down"), node("d", reboot="updated: libc6")]
+    assert list(map(reboot_text, nodes)) == ["no", "-", "-", "needed (updated: libc6)"]
+    assert reboot_notes(nodes) == ["d: reboot needed (updated: libc6)"]
+
+
+def test_an_interrupted_reboot_comes_first_and_the_leader_last():
+    nodes = [node("a", "manager", leader=True), node("b", "manager"), node("c"), node("d", labels={LABEL: "before"})]
+    hosts = {name: host(name) for name in "abc"} | {"d": host("d", node_id="")}
+    turns = reboot_turns(nodes, hosts, False)
+    assert [(turn["host"], turn["is_done"]) for turn in turns] == [("d", True), *((it, False) for it in "cba")]
+    hosts["a"]["needed"] = "updated: libc6"
+    assert [turn["host"] for turn in reboot_turns(nodes, hosts, True)] == ["d", "a"]
+
+
+def test_a_host_of_another_cluster_is_refused_even_with_a_known_name():
+    with pytest.raises(AnsibleFilterError, match="not in this cluster"):
+        reboot_turns([node("a")], {"a": host("a", node_id="other")}, False)
+
+
+def test_each_cost_needs_its_own_consent():
+    kinds = {"volume": "bad", "manager": "bad", "router": "warning"}
+    findings = [{"Kind": kind, "Severity": severity, "Text": kind, "Remedy": ""} for kind, severity in kinds.items()]
+    assert refusal("a", findings, ["volume"]).splitlines()[1:] == [
+        "- manager",
+        "To accept that, add -e swarm_reboot_accept=volume,manager",
+    ]
+    assert refusal("a", findings, ["volume", "manager"]) == ""
+
+
+@pytest.mark.parametrize(
+    ("controller", "is_container", "is_refused"),
+    [
+        ("kernel.4", False, True),
+        ("kernel.900", False, True),  # Ansible runs in a container on the host
+        ("kernel.4", True, True),
+        ("kernel.", True, True),  # hidepid
+        ("kernel.900", True, False),  # the host is a container on the controller
+        ("other.4", False, False),
+        (reboot.boot_of("", ""), False, False),  # macOS
+    ],
+)
+def test_the_machine_that_runs_ansible_is_recognized(controller, is_container, is_refused):
+    assert reboot.runs_controller("kernel.4", controller, is_container=is_container) == is_refused
+
+
+def test_a_boot_is_read_past_the_name_of_the_first_process():
+    assert reboot.boot_of("id\n", f"1 (a b) c) S {'0 ' * 18}77 5\n") == "id.77"
+
+
+def test_connections_of_the_router_are_found_in_the_kernels_table():
+    with socket.create_server(("127.0.0.77", 0)) as server, socket.create_connection(server.getsockname()):
+        table = Path("/proc/net/tcp").read_text()
+        as_router = table.replace(f":{server.getsockname()[1]:04X} ", ":01BB ")
+    assert reboot.has_connections(as_router, "127.0.0.77")
+    assert not reboot.has_connections(table, "127.0.0.77")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, worded
+from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, shows_peer_runs, worded
 from swarm_agent.model.explanation import Explanation, HistoryStep, NodeVerdict
 from swarm_agent.model.extensions import CRON, dependencies, schedule
 from swarm_agent.model.objects import Node, Service, Task
@@ -75,7 +75,8 @@ def _faults(facts: ClusterFacts, node_ids: Iterable[str], tasks: Iterable[Task])
     found = []
     for node in (facts.nodes[id_] for id_ in sorted(set(node_ids)) if id_ in facts.nodes):
         for fault in causes_of_silence(node) if node_is_lost(node) else node.faults:
-            is_stale = bool(fault.peer) and node_is_lost(facts.nodes.get(fault.peer))
+            peer = facts.nodes.get(fault.peer)
+            is_stale = bool(fault.peer) and node_is_lost(peer) and not (peer and shows_peer_runs(fault))
             if not is_stale and (fault.check != PROGRESS or fault.subject in names):
                 hosts = facts.host(node.id), facts.host(fault.peer)
                 found.append(f"{worded(meaning_of(fault).text, fault, *hosts)}: {reason_for(fault, *hosts)}")

@@ -120,6 +120,12 @@ def causes_of_silence(node: Node) -> list[Fault]:
     return [fault for fault in node.faults if fault.check == PYTHON]
 
 
+def shows_peer_runs(fault: Fault) -> bool:
+    """Whether the fault lasts only while its peer is alive in gossip. It then also counts if the peer is down, and may
+    be the reason: a host that has no link to the leader sends no heartbeats."""
+    return fault.check in (LINK, DATA_PORT, LARGE_PACKETS)
+
+
 def effect_on(node: Node) -> Effect:
     """The strongest effect of the node's faults."""
     return max(map(effect_of, node.faults)) if node.faults else Effect.NONE

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_agent.manager.predicates import is_unfit, node_is_lost
-from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, worded
+from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, shows_peer_runs, worded
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.store.view import Reader
 
@@ -21,7 +21,8 @@ def current(view: Reader, own: OwnFaults | None = None) -> Iterator[tuple[Node, 
     own = own or {}
     for node in sorted((node for node in view.all(Node) if node.faults or node.id in own), key=_name):
         for fault in causes_of_silence(node) if node_is_lost(node) else (*node.faults, *own.get(node.id, ())):
-            names_lost_host = bool(fault.peer) and node_is_lost(view.get(Node, fault.peer))
+            peer = view.get(Node, fault.peer)
+            names_lost_host = bool(fault.peer) and node_is_lost(peer) and not (peer and shows_peer_runs(fault))
             if not names_lost_host and not (fault.check == PROGRESS and is_unfit(node)):
                 yield node, fault
 

@@ -96,6 +96,16 @@ def test_two_hosts_that_name_each_other_are_one_problem_until_one_is_down():
     simulate(scenario)
 
 
+def test_a_lost_link_stays_a_problem_when_it_takes_its_peer_down():
+    async def scenario(world):
+        await connect(world, "a", CheckReport(faults=[Fault(check="link", peer="b"), Fault(check="link", peer="gone")]))
+        await connect(world, "b", CheckReport())
+        await world.change(Node, "b", status=NodeStatus(state="down"))
+        assert [problem.id for problem in problems(world)] == ["a/b"]
+
+    simulate(scenario)
+
+
 def test_a_lost_python_stays_a_problem_while_its_host_is_down():
     async def scenario(world):
         await connect(world, "a", CheckReport(faults=[HUNG, Fault(check="python")]))

@@ -24,6 +24,7 @@ def deployed(lab, home):
     with closing(Reader(XDG_CONFIG_HOME=str(home), no_proxy="notes.test")) as reader:
         try:
             reader.follow(PAGE["On this machine"])
+            reader.type("swarm encryption on")  # as on rented servers, whose addresses are public
             assert "ssh://" in reader.type("swarm cluster ls")
             reader.type(f"HOME={home}")
             reader.follow(PAGE["Deploy"])

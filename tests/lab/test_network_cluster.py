@@ -105,14 +105,11 @@ def test_an_internal_network_reaches_only_its_own_tasks(lab: Lab, host1: Host) -
         host1.docker("service rm hidden-host1 hidden-host2")
 
 
-def test_an_encrypted_network_is_refused_if_no_host_has_wireguard(host1: Host) -> None:
-    if host1.exec("ip link add swtry type wireguard", check=False).code == 0:
-        host1.exec("ip link del swtry")
-        pytest.skip("this kernel has WireGuard; test_encrypted_network.py uses it")
-    refused = host1.docker("network create --driver overlay --opt encrypted sealed", check=False)
-    assert refused.code == 1
-    assert "network sealed: encrypted networks need hosts with WireGuard in their kernel, and no node" in refused.err
-    assert "sealed" not in host1.docker("network ls --format {{.Name}}").out.split()
+def test_each_host_offers_encrypted_networks_with_or_without_wireguard_in_its_kernel(lab: Lab, host1: Host) -> None:
+    for node in host1.docker("node", "inspect", *lab.hosts).json:
+        assert {"Type": "Network", "Name": "wireguard"} in node["Description"]["Engine"]["Plugins"]
+    host1.docker("network create --driver overlay --opt encrypted sealed")
+    host1.docker("network rm sealed")
 
 
 def test_a_host_mode_port_is_exclusive_and_open_only_on_the_tasks_host(lab: Lab, host1: Host) -> None:

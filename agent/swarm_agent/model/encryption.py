@@ -40,6 +40,12 @@ def can_encrypt(node: Node) -> bool:
     return WIREGUARD in node.description.engine.plugins
 
 
+def must_encrypt(node: Node) -> bool:
+    """Whether the node sends the traffic of all overlay networks through WireGuard, or not at all."""
+    told = node.description.encryption
+    return told is not None and told.stage.sends
+
+
 def described(description: NodeDescription, lacking: str) -> NodeDescription:
     """Add WireGuard to the description's plugins, unless `lacking` is set. An empty plugin list stays empty: it means
     that the engine did not respond."""

@@ -7,6 +7,7 @@ import itertools
 import pytest
 
 from swarm_agent.model.encryption import WIREGUARD
+from swarm_agent.model.encryption_stages import EncryptionStage, HostEncryption
 from swarm_agent.model.objects import EngineDescription, Network, NetworkAttachment, Node, PluginDescription, TaskStatus
 from swarm_agent.model.specs import (
     ContainerSpec,
@@ -240,6 +241,15 @@ def test_an_encrypted_network_needs_a_node_with_wireguard(plugins: list[PluginDe
     world.plan()
     assert world.task(wanted).status.err == reason
     assert world.task(other).node_id == "a"
+
+
+def test_a_node_of_an_encrypted_cluster_that_has_lost_wireguard_gets_no_task_with_an_overlay() -> None:
+    attachment = NetworkAttachment(network=Network(id="n", spec=NetworkSpec(name="back")), addresses=["10.0.1.5/24"])
+    wanted, other, broken = task(networks_attachments=[attachment]), task("open"), node("a", plugins=[LOCAL])
+    told = replace(broken.description, encryption=HostEncryption(stage=EncryptionStage.ON, problem="no WireGuard"))
+    world = World(replace(broken, description=told), wanted, other)
+    world.plan()
+    assert "no WireGuard" in world.task(wanted).status.err and world.task(other).node_id == "a"
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ from .names import validate_name
 LOCAL_DRIVERS = ("bridge", "host", "ipvlan", "macvlan", "null")  # the engine's drivers for single-host networks
 NO_IPV4 = "IPv4 cannot be disabled in a Swarm scoped network"
 IPV4_OPTION = "com.docker.network.enable_ipv4"
-NO_ENCRYPTION = "encrypted networks need hosts with WireGuard or wireguard-go, and no node of this cluster has either"
+NO_ENCRYPTION = "encrypted networks need hosts with WireGuard or wireguard-go, and no node of this cluster has it"
 
 
 def is_swarm_scoped(request: NetworkCreateRequest) -> bool:

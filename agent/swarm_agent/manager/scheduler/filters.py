@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from swarm_agent.manager.predicates import is_active
 from swarm_agent.model import checks, constraints
-from swarm_agent.model.encryption import can_encrypt, is_encrypted
+from swarm_agent.model.encryption import can_encrypt, is_encrypted, must_encrypt
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.specs import Mount, Placement, Platform, Resources
 from swarm_agent.model.words import counted, size_text
@@ -78,7 +78,9 @@ class Demand:
         self._networks = frozenset(network.driver_state.name for network in networks if not network.is_overlay) - {""}
         self._log_driver = log.name if log is not None and log.name != "none" else ""
         self._encrypted = any(is_encrypted(network) for network in networks)
-        cache_key = expressions, self._platforms, self._volumes, self._networks, self._log_driver, self._encrypted
+        self._has_overlay = any(network.is_overlay for network in networks)
+        of_networks = self._networks, self._encrypted, self._has_overlay
+        cache_key = expressions, self._platforms, self._volumes, self._log_driver, of_networks
         if len(known) >= MAX_REQUIREMENT_SETS:
             known.clear()
         self.verdicts: dict[NodeInfo, Filter | None] = known.setdefault(cache_key, {})
@@ -110,7 +112,8 @@ class Demand:
         """Run the filters that depend only on the node object."""
         if not self._finds_plugins(node.description.engine.plugins):
             return Filter.PLUGINS
-        if self._encrypted and node.description.engine.plugins and not can_encrypt(node):
+        needs_wireguard = self._encrypted or (self._has_overlay and must_encrypt(node))
+        if needs_wireguard and node.description.engine.plugins and not can_encrypt(node):
             return Filter.ENCRYPTION
         # The API refuses malformed constraints. If one is stored anyway, it must not stop the scheduler.
         if self._constraints and not constraints.matches(self._constraints, node):

@@ -5,9 +5,10 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterable
 from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import is_address, is_public
 
 Json = dict[str, Any]
 LABEL = "swarm.encryption"
@@ -16,14 +17,7 @@ PATH = "/swarm-agent/v1/encryption"
 
 def public(addresses: Iterable[str]) -> list[str]:
     """Those that are addresses of the internet. A name of an interface is none."""
-    found = []
-    for address in addresses:
-        try:
-            if ipaddress.ip_address(address).is_global:
-                found.append(address)
-        except ValueError:
-            continue
-    return found
+    return [address for address in addresses if is_address(address) and is_public(address)]
 
 
 def of_new_cluster(chosen: bool | None, addresses: Iterable[str]) -> bool | None:

@@ -36,9 +36,8 @@ def public_notice(facts):
     if not path or not is_public(path):
         return ""
     return (
-        f"containers reach other hosts through the public address {path}. Only networks with the option encrypted "
-        "are safe there. Set swarm_cluster_address or swarm_cluster_data_path_address to an address in a private "
-        "network."
+        f"containers reach other hosts through the public address {path}. That is safe only with the cluster's "
+        "encryption; see swarm_cluster_encryption."
     )
 
 

@@ -105,9 +105,9 @@ def test_a_closed_port_stops_the_change_and_nothing_else(lab, site):
 
 
 def test_ansible_turns_it_on_without_a_lost_request_or_a_new_container(lab, site):
-    before, options = containers(lab), ("site.yml", "--tags", "cluster", "-e", "swarm_cluster_encryption=true")
+    before, only_settings = containers(lab), ("--tags", "cluster", "--limit", "host1")  # the inventory has no router
     with Clients([lab.host("host3")], SHOP, site.trust) as clients:
-        play(*options)
+        play("site.yml", *only_settings, "-e", "swarm_cluster_encryption=true")
     assert (clients.failures, containers(lab)) == ([], before)
     assert [node["Stage"] for node in report(site)["Nodes"]] == ["on"] * 3
     assert "to other hosts: encrypts, refuses clear text" in lab.host("host2").exec("swarmctl mesh").out
@@ -115,6 +115,7 @@ def test_ansible_turns_it_on_without_a_lost_request_or_a_new_container(lab, site
 
 
 def test_a_restart_of_the_agent_keeps_the_link_and_its_sessions(lab, site):
+    site.first.exec("swarmctl encryption on", timeout=WAIT)
     second, third = lab.host("host2"), lab.host("host3")
     link, began = second.exec("cat /sys/class/net/swseal/ifindex").out, third.exec("date +@%s").out
     with Clients([third], SHOP, site.trust) as clients:

@@ -20,7 +20,8 @@ def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
     async def main() -> None:
         start = clock()
         node = SimpleNamespace(certificates=SimpleNamespace(current=SimpleNamespace(tls_info=None)))
-        describer = Scripted(node, None, lambda: told.append(((clock() - start) / 1e9, describer.description.hostname)))
+        work = SimpleNamespace(data_plane=SimpleNamespace(encryption=None))
+        describer = Scripted(node, work, lambda: told.append(((clock() - start) / 1e9, describer.description.hostname)))
         await describer.refresh()
         assert describer.description.engine.labels == {"swarm.agent.version": __version__}
         watching = asyncio.create_task(describer.watch())

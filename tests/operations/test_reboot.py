@@ -6,6 +6,7 @@ import threading
 from contextlib import contextmanager
 
 import pytest
+from ansible_collections.swarm.lab.plugins.module_utils.hosts import refresh_sockets
 
 from tests.support import failover
 from tests.support.failover import floating
@@ -44,6 +45,7 @@ def sockets(lab):
 
 
 def boots(lab):
+    refresh_sockets(lab.home)  # commands reach a host through its first process, which a reboot replaces
     return {host.name: host.exec("cut -d ' ' -f 22 /proc/1/stat").out for host in lab}
 
 
@@ -131,6 +133,7 @@ def test_a_volume_pauses_only_with_consent_and_an_interrupted_reboot_is_not_repe
     try:
         failed = user.type("swarm host reboot host2 --accept volume --timeout 45", code=1)
     finally:
+        refresh_sockets(lab.home)
         second.exec(f"rm {DROP_INS}/held.conf; systemctl daemon-reload; systemctl restart swarm-agent", timeout=WAIT)
     assert "The reboot of host2 has not ended" in failed and rebooted(lab, before) == ["host2"]
     assert "the reboot of host2 has not ended" in user.type("swarm host ls 2>&1")

@@ -13,7 +13,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import choose_by_paths, is_address, is_public
+from ansible.module_utils.parsing.convert_bool import boolean
+from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import choose_by_paths, is_address
+from ansible_collections.swarm.cluster.plugins.module_utils.encryption import of_new_cluster
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 
 Json = dict[str, Any]
@@ -56,8 +58,8 @@ def _is_encrypted(facts: Facts, data_paths: Iterable[str], is_new: bool, setting
     port = ports_with(settings["ports"])["vxlan"]
     if any(port in own["membership"].get("rerouted_ports", ()) for own in facts.values()):
         return True
-    wish = str(settings["encryption"]).lower()
-    return is_new and any(map(is_public, data_paths)) if wish == "auto" else wish in ("true", "yes", "on", "1")
+    chosen = None if settings["encryption"] == "auto" else boolean(settings["encryption"], strict=False)
+    return bool(of_new_cluster(chosen, data_paths) if is_new else chosen)
 
 
 def path_plan(all_facts: Facts, settings: Json, surveys: Sequence[Json] = ()) -> Json:

@@ -10,6 +10,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | 3 | 0.5 | the stored level; agents that skip unknown messages |
 | 4 | 0.6 | kept folders; the return to former data; Compose's tasks; histories; runs; rules of routes; DNS-01 |
 | 5 | 0.7 | merged folders; a stack's repository; host namespaces; tmpfs options; sign-in pages and preflights |
+| | | encryption of all traffic; the hosts' checks; planned reboots; numbers of backups |
 """
 
 from __future__ import annotations

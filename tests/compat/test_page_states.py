@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from playwright.sync_api import expect
 
 from swarm_agent.gateway.run import serve_one_person
+from swarm_agent.model import reboots
 from swarm_agent.model.objects import Fault, JobStatus, Node, Version
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import ReplicatedJob, ServiceMode
@@ -36,6 +37,9 @@ def fill(tx):
     for number in range(2, 6):
         tx.create(make_node(f"n{number}", f"host{number}", role="worker"))
     tx.update(replace(tx.get(Node, "n3"), faults=[Fault(check="link", peer="n4"), Fault(check="engine")]))
+    old = tx.get(Node, "n5")
+    engine = replace(old.description.engine, labels={reboots.NEEDED: "a newer kernel is installed"})
+    tx.update(replace(old, description=replace(old.description, engine=engine)))
 
 
 @pytest.fixture
@@ -64,6 +68,7 @@ def look(address):
         expect(link.get_by_role("link")).to_have_text(["host3", "host4"])
         expect(page.locator(".problems code").last).to_have_text("systemctl restart docker")
         expect(page.locator(".map h3:has(.dot.bad) a")).to_have_text(["host3", "host4"])
+        expect(page.locator(".map h3", has_text="host5")).to_contain_text("needs a reboot")
 
         link.get_by_role("link", name="host3").click()
         expect(page.locator(".title .reason")).to_have_count(2)

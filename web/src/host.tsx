@@ -29,11 +29,16 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
           <p aria-live="polite">
             <Dot level={levelOf(host, problems)} />
             {host.state}
-            {host.availability !== "active" && `, ${host.availability}`}
+            {host.availability !== "active" && `, ${host.rebooting ? "rebooting" : host.availability}`}
             {host.role !== "worker" && `, ${host.role}`}
             {problems.map((problem) => (
               <Trouble key={problem.kind + problem.id} problem={problem} />
             ))}
+            {host.reboot && !host.rebooting && (
+              <span class="reason">
+                it needs a reboot: {host.reboot}. Run <code>swarm host reboot {host.name}</code>
+              </span>
+            )}
           </p>
         </div>
         {act && (

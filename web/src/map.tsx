@@ -70,9 +70,12 @@ const NONE: Task[] = [];
 
 /** What is special about a host. Narrow columns have no room for `manager`. */
 function remark(host: Host, named: boolean): string {
+  if (host.rebooting) return "rebooting";
   if (host.state !== "ready") return host.state;
   if (host.availability !== "active") return host.availability;
-  return host.role === "leader" || (named && host.role === "manager") ? host.role : "";
+  const role = host.role === "leader" || (named && host.role === "manager") ? host.role : "";
+  if (!host.reboot) return role;
+  return named ? [role, "needs a reboot"].filter(Boolean).join(", ") : role || "reboot";
 }
 
 interface ColumnProps {

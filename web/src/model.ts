@@ -32,6 +32,9 @@ export interface Host {
   version: string;
   level: number;
   os: string;
+  /** Why it needs a reboot, or empty. */
+  reboot: string;
+  rebooting: boolean;
   since: string;
 }
 

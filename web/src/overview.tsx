@@ -59,6 +59,7 @@ function Summary({ cluster }: { cluster: Cluster }) {
   const size = (table: object, one: string) => counted(Object.keys(table).length, one);
   const versions = [...new Set(Object.values(nodes).map((host) => host.version || "without a version"))].sort();
   const running = useMemo(() => Object.values(tasks).filter(runs).length, [tasks]);
+  const toReboot = Object.values(nodes).filter((host) => host.reboot).length;
   return (
     <div class="summary">
       <h1 class="state" aria-live="polite">
@@ -69,6 +70,11 @@ function Summary({ cluster }: { cluster: Cluster }) {
         {size(nodes, "host")}, {size(services, "service")}, {counted(running, "running task")}
         {!!summary.level && ` · agent ${versions.join(" and ")}, feature level ${summary.level}`}
       </p>
+      {toReboot > 0 && (
+        <p class="hint">
+          {counted(toReboot, "host needs", "hosts need")} a reboot: <code>swarm host reboot --all --if-needed</code>
+        </p>
+      )}
       <LossLine cluster={cluster} />
       {shown.length > 0 && (
         <ul class="problems">

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarm_agent.model import reboots
 from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Node
 from swarm_agent.model.words import counted
@@ -31,6 +32,8 @@ def host_of(node: Node) -> HostRow:
         level=of_node(node),
         os="/".join(part for part in (about.platform.os, about.platform.architecture) if part),
         since=node.created_at if state == "ready" else node.updated_at,
+        reboot=about.engine.labels.get(reboots.NEEDED, ""),
+        rebooting=reboots.is_rebooting(node),
     )
 
 

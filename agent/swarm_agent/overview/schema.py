@@ -38,7 +38,7 @@ class Summary(Shape, frozen=True):
 
 class HostRow(Shape, frozen=True):
     """A node. `role`: leader, manager or worker. `since`: when it joined, or was last changed if it is not ready.
-    `agent`, `version`, `level`: its agent's build, version and feature level."""
+    `agent`, `version`, `level`: its agent's build, version and feature level. `reboot`: why it needs one."""
 
     id: str
     name: str
@@ -54,6 +54,8 @@ class HostRow(Shape, frozen=True):
     level: int
     os: str
     since: str
+    reboot: str
+    rebooting: bool
 
 
 class Port(Shape, frozen=True):

@@ -12,6 +12,6 @@
     engine_options: "{{ swarm_engine_daemon_options }}"
     engine_packages: "{{ swarm_engine_packages }}"
     tools: "{{ swarm_agent_tools }}"
-    encryption: "{{ swarm_cluster_settings.encryption | default(omit) }}"
+    encryption: "{{ omit if swarm_cluster_encryption == 'auto' else swarm_cluster_encryption }}"
     agent_home: "{{ swarm_agent_home }}"
     controller_time: "{{ '%s' | ansible.builtin.strftime }}"

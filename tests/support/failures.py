@@ -1,14 +1,10 @@
 """Failures that leave a lab host alive. Each lasts while its block runs, and changes nothing outside that host."""
 
-import shutil
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support import programs
-
 STATE, DATA_ROOT = "/var/lib/swarm-agent", "/var/lib/docker"
 AGENT = "$(systemctl show --property MainPID --value swarm-agent)"
-CLOCK_FILE = "/run/systemd/system/swarm-agent.service.d/clock.conf"
 WAIT = 300
 
 
@@ -34,7 +30,7 @@ def read_only(host, folder):
         yield
     finally:
         for place in places:
-            host.exec(f"{place} umount --lazy {folder}")
+            host.exec(f"{place} umount --lazy {folder}", check=not place)  # the agent may be restarting
 
 
 @contextmanager
@@ -50,16 +46,17 @@ def stalled(host, folder):
 
 
 @contextmanager
-def clock_ahead(host, offset):
-    """Restart the agent with a wrong wall clock, such as "+2d"."""
-    shutil.copy(programs.libfaketime(), Path(*host.socket().parts[:4], "usr/local/lib/libfaketime.so"))
-    settings = f"LD_PRELOAD=/usr/local/lib/libfaketime.so FAKETIME={offset} FAKETIME_DONT_FAKE_MONOTONIC=1"
-    host.exec(f"install -D -m 644 /dev/stdin {CLOCK_FILE}", stdin=f"[Service]\nEnvironment={settings}\n")
+def clock_ahead(host, seconds):
+    """Restart the agent with a wrong wall clock in Python's module `time`. With libfaketime, `time.sleep` fails."""
+    path = host.exec("echo /opt/swarm-agent/current/lib/python3*/site-packages").out + "/wrong_clock.pth"
+    floats = f"time.time = lambda real=time.clock_gettime: real(0) + {seconds}"
+    nanoseconds = f"time.time_ns = lambda real=time.clock_gettime_ns: real(0) + {seconds * 10**9}"
+    host.exec(f"cat > {path}", stdin=f"import time; {floats}; {nanoseconds}\n")
     try:
-        host.exec("systemctl daemon-reload && systemctl restart swarm-agent", timeout=WAIT)
+        host.exec("systemctl restart swarm-agent", timeout=WAIT)
         yield
     finally:
-        host.exec(f"rm {CLOCK_FILE} && systemctl daemon-reload && systemctl restart swarm-agent", timeout=WAIT)
+        host.exec(f"rm {path} && systemctl restart swarm-agent", timeout=WAIT)
 
 
 @contextmanager

@@ -32,23 +32,15 @@ os._exit(0)  # its threads can crash an interpreter that shuts down
 
 def prometheus() -> Path:
     """The Prometheus server. The package is only unpacked, because its installation would start one."""
-    return _unpacked("prometheus", "usr/bin/prometheus")
 
-
-def libfaketime() -> Path:
-    """The library that gives one process another wall clock."""
-    return _unpacked("libfaketime", "usr/lib/*/faketime/libfaketimeMT.so.1")
-
-
-def _unpacked(name: str, pattern: str) -> Path:
     def download(folder: Path) -> Path:
-        command = f"apt-get download -qq {name}"
+        command = "apt-get download -qq prometheus"
         subprocess.run(f"{command} || {{ apt-get update -qq; {command}; }}", shell=True, check=True, cwd=folder)
         (package,) = folder.glob("*.deb")
         subprocess.run(["dpkg-deb", "--extract", package, folder / "root"], check=True)
-        return next((folder / "root").glob(pattern))
+        return folder / "root/usr/bin/prometheus"
 
-    return _cached(name, download)
+    return _cached("prometheus", download)
 
 
 def haproxy(release: str) -> Path:

@@ -78,7 +78,7 @@ class QuietFaults(Faults):
 
     def set_clock_ahead(self):
         host = self._witness(self._leader().name)
-        with self.noticed("clock", [host.name], failures.clock_ahead(host, "+2d")):
+        with self.noticed("clock", [host.name], failures.clock_ahead(host, 2 * 86400)):
             assert "2 days ahead" in self.await_problem()["reason"]
         return []
 

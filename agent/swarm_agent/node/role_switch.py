@@ -155,9 +155,8 @@ class RoleSwitch:
             await asyncio.sleep(DISK_RETRY)
             try:
                 await self.resume_manager()
-            except Exception as error:  # as at the agent's start
-                log.exception("this manager cannot resume")
-                self.obstacle = reason_of(error)
+            except Exception as error:  # this process may still see the old mount; a new one does not
+                self._new_manager().on_fatal(error)
                 return
         while True:
             await self._wake.wait()

@@ -24,7 +24,7 @@ REMOVE_SECONDS = 2.0
 
 _FAILURES = (errno.EROFS, errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.ESTALE, errno.ENXIO, errno.ENODEV)
 _FULL = (errno.ENOSPC, errno.EDQUOT)  # a short disk is a problem of its own (model/disks.py)
-_SANDBOX = "the agent's sandbox does not let it write there; run site.yml again"
+_SANDBOX = "the agent's sandbox does not let it write there; restart the agent, or run site.yml if the folder has moved"
 
 
 def hung(folder: Path) -> Fault:
@@ -65,7 +65,8 @@ def _write(folder: Path) -> list[Fault]:
 
 
 def _is_sandboxed(folder: Path) -> bool:
-    """Whether only this process sees the folder as read-only. That happens when the engine's data root has moved."""
+    """Whether only this process sees the folder as read-only. That happens when the engine's data root has moved, or
+    when the agent started before the disk was mounted writable again."""
     try:
         own, of_host = os.statvfs(folder), os.statvfs(f"/proc/1/root{folder.resolve()}")
     except OSError:

@@ -92,7 +92,7 @@ def visitors(lab, trust):
 def test_a_host_that_needs_a_reboot_is_shown_and_a_check_changes_nothing(lab, user):
     before = boots(lab)
     lab.host("host2").exec("echo libc6 >/run/reboot-required.pkgs; touch /run/reboot-required")
-    assert "host2: no cost\nThe hosts would" in user.type("swarm host reboot --all --if-needed --dry-run")
+    assert "host2: no cost\n\nThe hosts would" in user.type("swarm host reboot --all --if-needed --dry-run")
     assert "changed=1" in playbook(user, "reboot", "-e", "swarm_reboot_hosts=host1,host3", "--check")
     eventually(lambda: "needed (updated: libc6)" in user.type("swarm host ls"), WAIT)
     assert "host2: reboot needed (updated: libc6)" in playbook(user, "status")

@@ -8,6 +8,8 @@ from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]
 
+LIMITED = "ports: ['81:80']\n    labels: {{swarm.publish.addresses: {}}}"
+
 
 def write(project, keys):
     (project / "compose.yaml").write_text(f"services:\n  db:\n    image: db:1\n    restart: always\n    {keys}\n")
@@ -31,6 +33,9 @@ def opened(output):
         ("ports: ['127.0.0.1:81:80', '10.1.0.4:82:80']", []),
         ("ports: ['127.0.0.1:81:80', '82:80']", ["port 82/tcp of db, on every host."]),
         ("ports: ['11.0.0.1:81:80']", ["port 81/tcp of db, on 11.0.0.1."]),
+        (LIMITED.format("0.0.0.0/1"), ["port 81/tcp of db, on 0.0.0.0/1."]),
+        (LIMITED.format("10.0.0.0/7"), ["port 81/tcp of db, on 10.0.0.0/7."]),
+        (LIMITED.format("10.1.0.0/16"), []),
         ("expose: [5432]", []),
         ("network_mode: host", ["each port of db that its host's firewall lets in (network_mode: host)."]),
     ],
@@ -67,6 +72,14 @@ async def test_the_advice_ends_the_warning(upgraded, project, stack, command, po
     write(project, f"ports: ['{port}']")
     code, output = await command("--dry-run")
     assert code == 0 and "open to everyone" not in output
+
+
+async def test_the_advice_for_a_port_in_host_mode_keeps_that_mode(upgraded, project, command):
+    write(project, "ports: [{target: 5432, published: 5432, mode: host}]")
+    assert "add host_ip: 0.0.0.0" in (await command("--dry-run"))[1]
+    write(project, "ports: [{target: 5432, published: 5432, mode: host, host_ip: 0.0.0.0}]")
+    code, output = await command("--dry-run")
+    assert code == 0 and "open to everyone" not in output and "on each host with a task" in output
 
 
 def test_a_rollback_says_what_it_opens_again():

@@ -22,8 +22,11 @@ from .state import State
 DATABASES = {
     1433: "SQL Server",
     1521: "Oracle",
+    1883: "an MQTT broker",
+    2375: "the API of Docker",
     2379: "etcd",
     3306: "MySQL",
+    4222: "NATS",
     5432: "PostgreSQL",
     5672: "RabbitMQ",
     5984: "CouchDB",
@@ -37,11 +40,17 @@ DATABASES = {
     9092: "Kafka",
     9200: "Elasticsearch",
     11211: "Memcached",
+    15672: "RabbitMQ",
     26257: "CockroachDB",
     27017: "MongoDB",
 }
 """The usual TCP ports of databases, caches and queues."""
 
+_PRIVATE = [
+    ipaddress.IPv4Network(it)
+    for it in ("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16")
+]
+_WITH_A_TASK = "on each host with a task"
 _NODES = "swarm.publish.nodes"
 
 
@@ -80,7 +89,7 @@ def public_ports(spec: Json | None) -> set[PublicPort]:
 def _where(spec: Json, port: Json) -> str:
     """Where a port is public, or ""."""
     if port.get("PublishMode") == "host":
-        return "on each host with a task"
+        return _WITH_A_TASK
     if limited := limited_to(spec, port):
         public = sorted(filter(_is_public, map(str.strip, limited)))
         return f"on {', '.join(public)}" if public else ""
@@ -89,11 +98,12 @@ def _where(spec: Json, port: Json) -> str:
 
 
 def _is_public(text: str) -> bool:
+    """Whether an address or a subnet has a public address."""
     try:
-        address = ipaddress.ip_address(text)
+        subnet = ipaddress.IPv4Network(text, strict=False)
     except ValueError:  # the cluster refuses it
         return False
-    return address.is_global or address.is_unspecified
+    return not any(map(subnet.subnet_of, _PRIVATE))
 
 
 def _runs(ports: Collection[PublicPort]) -> Iterator[list[PublicPort]]:
@@ -137,9 +147,22 @@ def openings(state: State, plan: Plan) -> list[str]:
 
 
 def _open_database(short: str, port: PublicPort) -> str:
+    number = port.target if port.target in DATABASES else port.published
     return (
-        f"{_named([port])} of {short} is open to everyone {port.where}, and {port.database} usually has it. A host's "
-        f"firewall does not close a published port."
+        f"{_named([port])} of {short} is open to everyone {port.where}, and {number} is the port of {port.database}. "
+        f"A host's firewall does not close a published port."
+    )
+
+
+def _advice(short: str, port: PublicPort) -> str:
+    if port.where == _WITH_A_TASK:
+        others = "If everyone should reach it, add host_ip: 0.0.0.0."
+    else:
+        mapping = f"{port.published or port.target}:{port.target}"
+        others = f'Or write "127.0.0.1:{mapping}". If everyone should reach it, write "0.0.0.0:{mapping}".'
+    return (
+        f"Remove the entry: other services reach {short}:{port.target} without it, and `swarm forward {short} "
+        f"{port.target}` brings it to your machine. {others}"
     )
 
 
@@ -149,15 +172,8 @@ def open_databases(desired: Desired, state: State, plan: Plan) -> list[str]:
     for short, step in desired.steps.items():
         spec = plan.services[short].spec if short in plan.services else state.spec(short)
         for port in sorted(public_ports(spec)):
-            if not port.database or port.target in step.get("addressed_ports", ()):
-                continue
-            mapping = f"{port.published or port.target}:{port.target}"
-            advice = (
-                f"Remove the entry: other services reach {short}:{port.target} without it, and `swarm forward {short} "
-                f'{port.target}` brings it to your machine. Or write "127.0.0.1:{mapping}". If everyone should reach '
-                f'it, write "0.0.0.0:{mapping}".'
-            )
-            warnings.append(desired.at(short, "Ports", f"{_open_database(short, port)} {advice}"))
+            if port.database and port.target not in step.get("addressed_ports", ()):
+                warnings.append(desired.at(short, "Ports", f"{_open_database(short, port)} {_advice(short, port)}"))
     return warnings
 
 

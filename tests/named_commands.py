@@ -136,7 +136,9 @@ def _flag(parser: argparse.ArgumentParser, word: str, rest: list[str]) -> list[s
         raise Refused(f"`{parser.prog}` has no flag {flag}")
     if has_value or action.nargs == 0:
         return [word]
-    return [word, rest.pop(0) if rest and not rest[0].startswith("--") else VALUE]
+    if rest and not rest[0].startswith("--"):
+        return [word, rest.pop(0)]
+    return [word] if action.nargs == argparse.OPTIONAL else [word, VALUE]
 
 
 def _verbs(parser: argparse.ArgumentParser) -> dict[str, argparse.ArgumentParser]:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from swarm_cli.main import main
+from swarm_cli.main import main, parser
 
 from .test_history import shop  # noqa: F401
 
@@ -47,6 +47,7 @@ def swarm_here(tmp_path, monkeypatch, capsys):
         "deploy --env-file ''",
         "deploy --project-directory ''",
         "volume move data ''",
+        "explain --lose ''",
         "volume restore data --to ''",
     ],
 )
@@ -154,3 +155,7 @@ async def test_an_empty_name_of_a_volume_is_refused(shop):  # noqa: F811
     text = "services: {db: {image: db, volumes: ['a:/a']}}\nvolumes: {a: {name: '${UNSET_NAME}'}}"
     (shop.folder / "compose.yaml").write_text(text)
     assert "volumes.a.name: the name is empty" in await shop("deploy", code=1)
+
+
+def test_a_flag_without_its_optional_value_is_not_an_empty_argument():
+    assert parser().parse_args(["explain", "--lose"]).lose == ""

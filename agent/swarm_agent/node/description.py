@@ -41,24 +41,26 @@ class Describer:
         tls_info, encryption = self._node.certificates.current.tls_info, self._workload.data_plane.encryption
         return replace(self._of_host, engine=engine, tls_info=tls_info, agent=AGENT, encryption=encryption)
 
-    async def refresh(self) -> bool:
-        """Ask engine and kernel again. Returns whether anything changed."""
+    async def refresh(self, patience: float | None = None) -> bool:
+        """Ask engine and kernel again; the engine gets `patience` seconds. Returns whether anything changed."""
         before = self._of_host, self.host_uses
-        self._of_host, self.host_uses = await self._read()
+        self._of_host, self.host_uses = await self._read(patience)
         return before != (self._of_host, self.host_uses)
 
-    async def watch(self) -> None:
+    async def watch(self, *, at_once: bool = False) -> None:
         """Refresh until cancelled."""
+        await asyncio.sleep(0 if at_once else INTERVAL)
         while True:
-            await asyncio.sleep(INTERVAL)
             if await self.refresh():
                 self._changed()
+            await asyncio.sleep(INTERVAL)
 
-    async def _read(self) -> tuple[NodeDescription, list[HostUse]]:
+    async def _read(self, patience: float | None) -> tuple[NodeDescription, list[HostUse]]:
         worker, state = self._workload.worker, self._node.state
         lacking = await asyncio.to_thread(wireguard.available)
-        uses = await host_uses(worker.engine, state.advertise, state.data_path)
-        of_engine = await worker.describe()
+        uses, of_engine = await asyncio.gather(
+            host_uses(worker.engine, state.advertise, state.data_path), worker.describe(patience)
+        )
         if reason := await asyncio.to_thread(reboot_need.reason):
             engine = replace(of_engine.engine, labels={**of_engine.engine.labels, reboots.NEEDED: reason})
             of_engine = replace(of_engine, engine=engine)

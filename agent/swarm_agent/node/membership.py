@@ -39,6 +39,10 @@ if TYPE_CHECKING:
     from .bootstrap import NewCluster
     from .manager_role import ManagerRole
 
+ENGINE_PATIENCE = 3.0
+"""Seconds that a restarted agent waits for its engine. 15 s after the old agent's end, the leader counts the host as
+lost and replaces its tasks, although they may still run (manager/dispatcher/liveness.py)."""
+
 
 class Membership:
     """Start it once, with `resume`, `join`, `lead_alone` or `found`. Call `stop` also after a failed start."""
@@ -85,7 +89,7 @@ class Membership:
             return
         if self.state.role == "manager":
             await self.role.resume_manager()
-        await self.start()
+        await self.start(ENGINE_PATIENCE)
 
     async def join(self) -> None:
         """Start as a new member. The first session may come later."""
@@ -112,16 +116,17 @@ class Membership:
             await asyncio.to_thread(new.write_initial_snapshot, self.node.folder, self.certificates.keys)
         await self.lead_alone(new.change, timeout)
 
-    async def start(self) -> None:
-        """Start all parts but the manager role. The node also starts while its engine is unavailable."""
-        await self._describer.refresh()
+    async def start(self, patience: float | None = None) -> None:
+        """Start all parts but the manager role. The node also starts while its engine is unavailable, or silent for
+        `patience` seconds."""
+        await self._describer.refresh(patience)
         self._parts.push_async_callback(lambda: self.workload.stop(leave=self._leaving))
         await self.workload.start()
         self._parts.push_async_callback(self.streams.stop)
         running: set[asyncio.Task[None]] = set()
         self._parts.push_async_callback(lambda: end(*running))
         spawn(running, self.session.run(), "session")
-        spawn(running, self._describer.watch(), "describe")
+        spawn(running, self._describer.watch(at_once=self.workload.worker.engine_is_late), "describe")
         spawn(running, self.workload.checks.run(), "checks")
         spawn(running, self.renewal.run(), "renewal")
         spawn(running, self.role.run(), "role")

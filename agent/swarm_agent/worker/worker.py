@@ -103,6 +103,7 @@ class Worker:
         )
         self._data_root = DATA_ROOT
         self.knows_data_root = False  # until the engine has named it
+        self.engine_is_late = False  # whether the last `describe` ran out of patience
         self._runners: dict[str, Runner] = {}
         # Containers with our labels that no assigned task claims (task id → container id), until a complete assignment.
         self._strays: dict[str, str] = {}
@@ -131,7 +132,8 @@ class Worker:
         spawn(self._loops, self._save_loop(), "worker state file")
         spawn(self._loops, self._follow(), "engine events")
         spawn(self._loops, self._watch_writes(), "writes to content")
-        await is_set_within(self._first_inspection, START_SECONDS)
+        if not self.engine_is_late:
+            await is_set_within(self._first_inspection, START_SECONDS)
 
     async def stop(self) -> None:
         """Stop the worker. The containers keep running."""
@@ -199,15 +201,21 @@ class Worker:
         if not await self.images.present(reference):
             await self._host.puller.fetch(reference, needed.registry_auth, lambda progress: None)
 
-    async def describe(self) -> NodeDescription:
-        """The engine's description of this host, or the last known one while the engine is unavailable."""
+    async def describe(self, patience: float | None = None) -> NodeDescription:
+        """The engine's description of this host. While the engine is unavailable, or needs more than `patience`
+        seconds, it is the last known one."""
+        self.engine_is_late = False
         try:
-            info = await self.engine.info()
-            self._data_root = Path(info.get("DockerRootDir") or DATA_ROOT)
-            self.knows_data_root = True
-            self._described = describe(info, await self.engine.plugins())
+            async with asyncio.timeout(patience):
+                info = await self.engine.info()
+                self._data_root = Path(info.get("DockerRootDir") or DATA_ROOT)
+                self.knows_data_root = True
+                self._described = describe(info, await self.engine.plugins())
         except EngineError as error:
             log.warning("cannot read the engine's description of this host: %s", error)
+        except TimeoutError:
+            self.engine_is_late = True
+            log.warning("the engine does not answer within %g s; going on without it", patience)
         return self._described
 
     def data_root(self) -> Path:

@@ -14,7 +14,7 @@ def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
     told: list[tuple[float, str]] = []
 
     class Scripted(Describer):
-        async def _read(self):
+        async def _read(self, patience):
             return NodeDescription(hostname=next(answers)), []
 
     async def main() -> None:

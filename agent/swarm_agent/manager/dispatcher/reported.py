@@ -12,7 +12,7 @@ import re
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.model import disks, levels
+from swarm_agent.model import disks, levels, reboots
 from swarm_agent.model.encryption_stages import MAX_SILENT
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.project_folders import MAX_WRITTEN
@@ -89,6 +89,18 @@ def description(report: NodeDescription) -> NodeDescription:
         report = replace(report, encryption=replace(told, driver=driver, silent=silent, problem=problem))
     known = (it for it in report.short_disks[:MAX_SHORTAGES] if it.resource in disks.LIMITS)
     return replace(report, short_disks=[replace(it, path=one_line(it.path, MAX_PATH)) for it in known])
+
+
+def completed(report: NodeDescription, stored: NodeDescription) -> NodeDescription:
+    """The report, with the stored facts of an engine that has not answered this agent yet. Without its resources and
+    labels, the node would lose tasks that still run."""
+    if report.engine.engine_version or not stored.engine.engine_version:
+        return report
+    kept = {key: value for key, value in stored.engine.labels.items() if key != reboots.NEEDED}
+    engine = replace(stored.engine, labels=kept | report.engine.labels)
+    return replace(
+        report, hostname=stored.hostname, platform=stored.platform, resources=stored.resources, engine=engine
+    )
 
 
 def agent(hello: Hello) -> AgentDescription | None:

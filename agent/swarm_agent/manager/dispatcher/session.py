@@ -220,10 +220,11 @@ class Session:
         An agent below the cluster's feature level is refused, and so is a new address inside a cluster network. The
         node is then down, with the reason as its message.
         """
-        description = reported.description(replace(report.description, agent=self._agent))
+        known = self._context.store.view().get(Node, self.node_id)
+        told = replace(report.description, agent=self._agent)
+        description = reported.description(reported.completed(told, known.description) if known else told)
         path = report.data_path or self.outbox.data_path
         uses = overlaps.with_data_path(report.host_uses, path.address if path else "")
-        known = self._context.store.view().get(Node, self.node_id)
         if known is not None and (known.description, known.host_uses) != (description, uses):
             await asyncio.sleep(self._context.descriptions.wait(self.node_id, self._loop.time()))
 

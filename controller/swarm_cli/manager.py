@@ -43,13 +43,15 @@ class Manager:
         return self.endpoint.options() if self.endpoint.url.startswith("tcp://") else [f"--host=unix://{self.socket}"]
 
     def reach(self, *ssh_options: str, any_host: bool = False) -> None:
-        """Take the first manager that works. With `any_host`, one without a quorum is the last resort."""
-        self.skipped, self._is_reaching, electing = [], True, []
+        """Take the first manager that works. One whose engine fails comes after the others. With `any_host`, one
+        without a quorum is the last resort."""
+        self.skipped, self._is_reaching, electing, without_engine = [], True, [], []
         try:
             for endpoint in self.target.endpoints:
                 try:
                     self._open(endpoint, ssh_options)
                     self.client.call("GET", "/swarm")
+                    failure = self._engine_failure() if endpoint != self.target.endpoints[-1] else ""
                 except ApiError as error:
                     electing += [endpoint] if error.transient or any_host else []
                     is_outside = not error.transient and "not a swarm manager" in error.reason
@@ -58,11 +60,22 @@ class Manager:
                 except ClientError as error:
                     self.skipped.append(f"cannot reach {endpoint.url}: {error.reason}")
                 else:
-                    return self.target.prefer(endpoint)
-            if not electing or not self._settle_for(electing[-1], ssh_options, any_host):
+                    if not failure:
+                        return self.target.prefer(endpoint)
+                    without_engine.append(endpoint)
+                    self.skipped.append(f"cannot use {endpoint.url}: {failure}")
+            if not any(self._settle_for(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
                 raise ClientError("\n".join([*self.skipped, *([] if self.target.cluster or electing else [HOW])]))
         finally:
             self._is_reaching = False
+
+    def _engine_failure(self) -> str:
+        """Why this manager's engine does not answer; "" if it does."""
+        try:
+            self.client.call("GET", "/_ping")
+        except ApiError as error:
+            return str(error.reason)
+        return ""
 
     def _settle_for(self, endpoint: Endpoint, ssh_options: tuple[str, ...], any_host: bool) -> bool:
         try:

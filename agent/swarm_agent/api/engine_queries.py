@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
@@ -23,6 +23,12 @@ from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
 
 INFO_TTL = 1.0
 """Seconds for which an /info response is cached. Changes through the engine's own socket show up this late."""
+
+PING_SECONDS = 5.0
+"""Clients ping before each command, also before those that need no engine."""
+
+SILENT_SECONDS = 1.0
+"""How long a question waits for an engine that has failed its check. The docker CLI gives its ping 2 s."""
 
 EngineNetwork = dict[str, Any]
 
@@ -46,12 +52,15 @@ class EngineClient(EngineHttp):
             "Server": "Docker (linux)",
         }
         self.stand_ins = StandIns()
+        self.is_silent: Callable[[], bool] = lambda: False  # whether the engine fails its check
         self._infos: dict[ApiVersion, tuple[float, dict[str, Any]]] = {}  # each with the time of its request
         self._changing = 0  # requests in progress that may change /info
 
     @contextlib.asynccontextmanager
-    async def open(self, *call: Any, **options: Any) -> AsyncIterator[aiohttp.ClientResponse]:
-        async with super().open(*call, **options) as reply:
+    async def open(self, method: str, *call: Any, **options: Any) -> AsyncIterator[aiohttp.ClientResponse]:
+        if method == "GET" and options.get("timeout", ANSWER_SECONDS) is not None and self.is_silent():
+            options["timeout"] = SILENT_SECONDS
+        async with super().open(method, *call, **options) as reply:
             version = parse_version(reply.headers.get("Api-Version", ""))
             if version is not None:
                 self.version = max(min(version, NEWEST), OLDEST)
@@ -77,6 +86,10 @@ class EngineClient(EngineHttp):
             content_type=reply.headers.get("Content-Type", ""),
             headers={name: reply.headers[name] for name in ("Builder-Version",) if name in reply.headers},
         )
+
+    async def ping(self) -> Response:
+        """Raises EngineGone."""
+        return await self.call("GET", "/_ping", timeout=PING_SECONDS)
 
     async def own_networks(self) -> list[EngineNetwork]:
         """The engine's networks, without the bridges of overlays. Raises EngineError."""

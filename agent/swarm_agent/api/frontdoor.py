@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from swarm_agent import audit
 from swarm_agent.background import end, race, spawn
 from swarm_agent.engine import EngineGone, connect
+from swarm_agent.model.checks import is_of_silent_engine
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.node.cluster_node import ClusterNode
 
@@ -45,6 +46,7 @@ class FrontDoor:
     def __init__(self, node: ClusterNode, engine: EngineClient, listener: socket.socket) -> None:
         self._node = node
         self._engine = engine
+        engine.is_silent = lambda: any(map(is_of_silent_engine, node.faults))
         self._remote = RemoteContainers(node, engine)
         self._socket = listener
         self._accepting: asyncio.Task[None] | None = None
@@ -56,7 +58,7 @@ class FrontDoor:
         """Start serving requests."""
         self._accepting = asyncio.create_task(self._accept(), name="front-door-accept")
         with contextlib.suppress(EngineGone):
-            await self._engine.call("GET", "/_ping")  # learn the engine's version before the first request
+            await self._engine.ping()  # learn the engine's version before the first request
 
     async def stop(self, grace: float = 0.0) -> None:
         """Accept no more connections, and give accepted requests `grace` seconds to finish."""

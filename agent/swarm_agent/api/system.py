@@ -29,12 +29,12 @@ TWO_MANAGERS = (
 
 
 async def ping(context: LocalContext) -> Response:
-    """If the engine is down, respond with 500. The headers still give the versions and the cluster's state."""
+    """If the engine is down or hangs, respond with 500. The headers still give the versions and the cluster's state."""
     state = str(context.node.local_state)
     if state == "active":
         state += "/manager" if context.node.is_manager else "/worker"
     try:
-        reply = await context.engine.call("GET", "/_ping")
+        reply = await context.engine.ping()
     except EngineGone as error:
         reply = error_response(500, str(error))
     return replace(reply, headers={**reply.headers, **NO_CACHE, "Swarm": state})

@@ -137,7 +137,11 @@ def effect_of(fault: Fault) -> Effect:
 
 def engine_is_silent(node: Node | None) -> bool:
     """Whether the node's engine does not answer. The states of its tasks are then unknown."""
-    return node is not None and any(fault.check == ENGINE and not fault.untested for fault in node.faults)
+    return node is not None and any(map(is_of_silent_engine, node.faults))
+
+
+def is_of_silent_engine(fault: Fault) -> bool:
+    return fault.check == ENGINE and not fault.untested
 
 
 def storage_fails(node: Node) -> bool:

@@ -25,6 +25,7 @@ ROWS = (
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
+    ("tests/unit/volumes/test_holder.py", "test"),  # starts an engine
     # They download two releases of restic.
     ("tests/unit/backups/test_restic.py", "deep"),
     ("tests/unit/backups/test_cluster_repository.py", "deep"),

@@ -50,6 +50,7 @@ class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
     state: str = ""
     labels: dict[str, str] | None = None
     mounts: list[_MountPoint] | None = None
+    command: str | None = None
 
     @property
     def name(self) -> str:

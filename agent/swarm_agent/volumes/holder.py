@@ -2,7 +2,7 @@
 
 The engine spares a volume while a container refers to it, but `docker system prune` removes stopped containers first.
 So one container runs and mounts these volumes, read-only. It has no network and an empty image, and runs the host's own
-`sleep`. A new holder starts before the old one goes, so that a volume is held without a gap.
+`sh` and `sleep`. A new holder starts before the old one goes, so that a volume is held without a gap.
 """
 
 from __future__ import annotations
@@ -23,7 +23,9 @@ from .engine_volumes import HOLDER_LABEL, VolumeUser
 IMAGE = "swarm-volumes-holder"
 EMPTY_TAR = bytes(1024)
 PROGRAMS = ("/usr", "/bin", "/lib", "/lib64")
-"""The host's folders with `sleep` and its libraries."""
+"""The host's folders with `sh`, `sleep` and their libraries."""
+TRAP = "trap exit TERM"
+"""A container's first process ignores SIGTERM unless it handles it. At a shutdown, systemd would wait 90 s for it."""
 
 
 class Holder:
@@ -39,7 +41,8 @@ class Holder:
             query = {"all": "1", "filters": json.dumps({"label": [HOLDER_LABEL]})}
             present = await self._engine.get(list[VolumeUser], "/containers/json", query)
             names = set(choose({name for it in present for name in it.volumes}))
-            fitting = next((it for it in present if it.runs and it.volumes == names), None)
+            sound = (it for it in present if it.runs and not delays_shutdown(it.command))
+            fitting = next((it for it in sound if it.volumes == names), None)
             if names and fitting is None:
                 await self._start(names)
             for container in present:
@@ -84,12 +87,21 @@ def _container(names: set[str]) -> dict[str, Any]:
     return sleeper(IMAGE, {HOLDER_LABEL: "true"}, volumes)
 
 
+def delays_shutdown(command: str | None) -> bool:
+    """Whether the `sleeper` that the engine lists with this command is one of an agent before 0.7."""
+    return TRAP not in (command or "")
+
+
+def _program(name: str) -> str:
+    return shutil.which(name, path="/usr/bin:/bin") or name
+
+
 def sleeper(image: str, labels: dict[str, str], volumes: list[dict[str, Any]]) -> dict[str, Any]:
     """The body that creates a container which only keeps its image and its volumes in use."""
     programs = [{"Type": "bind", "Source": path, "Target": path} for path in PROGRAMS if Path(path).is_dir()]
     return {
         "Image": image,
-        "Cmd": [shutil.which("sleep", path="/usr/bin:/bin") or "sleep", "infinity"],
+        "Cmd": [_program("sh"), "-c", f"{TRAP}; {_program('sleep')} infinity & wait"],
         "User": "65534:65534",
         "Labels": labels,
         "StopSignal": "SIGKILL",

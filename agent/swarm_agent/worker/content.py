@@ -24,7 +24,7 @@ from swarm_agent.model.project_folders import CONTENT, CONTENT_ROOT, MAX_WRITTEN
 from swarm_agent.model.specs import Mount, VolumeOptions
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
-from swarm_agent.volumes.holder import sleeper
+from swarm_agent.volumes.holder import delays_shutdown, sleeper
 
 from . import content_writes
 from .engine_calls import Engine
@@ -147,13 +147,24 @@ class ContentCopies:
             for holder in (it for it in holders if (it.labels or {})[HOLDS] not in needed):
                 await self._engine.remove(holder.id)
 
+    async def renew_holders(self) -> None:
+        """Replace the holders that an agent before 0.7 has left."""
+        async with self._holding:
+            for holder in await self._engine.list_containers([HOLDS]):
+                if delays_shutdown(holder.command):
+                    await self._engine.remove(holder.id)
+                    await self._start_holder((holder.labels or {})[HOLDS], holder.image)
+
     async def hold_if_present(self, source: str) -> None:
         if image := await self._present(image_reference(source)):
             await self._hold(source, image)
 
     async def _hold(self, source: str, image: str) -> None:
-        name = f"swarm-content-holder-{_hashed(source)[:12]}"
         async with self._holding:
-            if not await self._engine.list_containers([f"{HOLDS}={source}"]):
-                await self._engine.create(name, sleeper(image, {HOLDS: source}, []))
-            await self._engine.start(name)
+            await self._start_holder(source, image)
+
+    async def _start_holder(self, source: str, image: str) -> None:
+        name = f"swarm-content-holder-{_hashed(source)[:12]}"
+        if not await self._engine.list_containers([f"{HOLDS}={source}"]):
+            await self._engine.create(name, sleeper(image, {HOLDS: source}, []))
+        await self._engine.start(name)

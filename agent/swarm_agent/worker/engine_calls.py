@@ -107,6 +107,8 @@ class ListedContainer(_Reply, frozen=True):
 
     id: str
     labels: dict[str, str] | None = None
+    image: str = ""
+    command: str | None = None
 
 
 class Actor(_Reply, frozen=True):

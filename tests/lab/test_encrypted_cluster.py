@@ -140,6 +140,19 @@ def test_a_router_boots_without_a_manager_and_still_encrypts(lab, site):
     assert eventually(lambda: [readable(lab, site)], WAIT) == [set()]
 
 
+def test_it_stays_on_while_the_clear_port_is_closed(lab, site):
+    second, closed = lab.host("host2"), "INPUT -i eth0 -p udp --dport 4789 -j DROP"
+    second.exec(f"iptables -I {closed}")
+    try:
+        refused = site.first.exec("swarmctl encryption off", check=False, timeout=2 * WAIT)
+        said = " ".join(refused.err.split())
+        assert refused.code and "in clear text from host2" in said and "open 4789/udp" in said
+        assert "Encryption is on again" in said
+        eventually(lambda: ask(lab.host("host3"), SHOP, site.trust), WAIT)
+    finally:
+        second.exec(f"iptables -D {closed}")
+
+
 def test_it_turns_off_without_a_lost_request(lab, site):
     with Clients([lab.host("host3")], SHOP, site.trust) as clients:
         assert "encryption between hosts: off" in site.first.exec("swarmctl encryption off", timeout=WAIT).out

@@ -14,6 +14,7 @@ from .client import Agent, CommandError, Commands, add_command, add_json, plain_
 PATH = "/swarm-agent/v1/encryption"
 POLL = 0.25  # seconds
 PROGRESS = 10.0  # seconds between lines while the command waits
+CLEAR_PATIENCE = 15.0  # seconds without a further answer in clear text, after which `off` gives up
 DOES = {
     "off": "sends clear text",
     "prepared": "sends clear text, accepts both",
@@ -37,15 +38,21 @@ def encryption(agent: Agent, console: Console, setting: str | None, timeout: int
 
         swarmctl encryption          what each host does
         swarmctl encryption on       needs 4790/udp between all hosts; tests that before the first packet goes there
-        swarmctl encryption off      needs 4789/udp between all hosts; does not test that
+        swarmctl encryption off      needs 4789/udp between all hosts; turns it on again if they get no answer there
 
     A change restarts no task and keeps open connections.
     """
     report = _read(agent)
     if setting is not None:
+        can_return, progress = _is_done(report, ON), None if as_json else console
         if report["Setting"] != setting:
             agent.set_label(LABEL, setting)
-        report = _wait(agent, None if as_json else console, setting, timeout)
+        report = _wait(agent, progress, setting, timeout, CLEAR_PATIENCE if can_return else timeout)
+        if report["Blocked"] and can_return:
+            agent.set_label(LABEL, ON)
+            after = _wait(agent, progress, ON, timeout, timeout)
+            outcome = "is on again" if _is_done(after, ON) else f"is turning on again ({_obstacles(after)})"
+            raise CommandError(f"cannot turn encryption off, because {report['Blocked']}. Encryption {outcome}")
     if as_json:
         console.print_json(data=report)
     else:
@@ -89,10 +96,16 @@ def _read(agent: Agent) -> dict[str, Any]:
         raise
 
 
-def _wait(agent: Agent, console: Console | None, setting: str, timeout: int) -> dict[str, Any]:
-    """The report when all hosts follow the setting, or at the timeout."""
-    began = told = time.monotonic()
+def _wait(agent: Agent, console: Console | None, setting: str, timeout: int, patience: float) -> dict[str, Any]:
+    """The report when all hosts follow the setting, at the timeout, or when the same hosts were blocked for
+    `patience` seconds."""
+    began = told = changed = time.monotonic()
+    blocked = ""
     while not _is_done(report := _read(agent), setting) and time.monotonic() - began < timeout:
+        if report["Blocked"] != blocked:
+            blocked, changed = report["Blocked"], time.monotonic()
+        elif blocked and time.monotonic() - changed >= patience:
+            break
         if console is not None and time.monotonic() - told >= PROGRESS:
             told = time.monotonic()
             console.print(f"waiting: {_obstacles(report)}", soft_wrap=True)
@@ -106,11 +119,13 @@ def _is_done(report: dict[str, Any], setting: str) -> bool:
 
 def _obstacles(report: dict[str, Any]) -> str:
     unconfirmed = f"no confirmation from {', '.join(report['WaitingFor']) or 'the leader'}"
-    return "; ".join(report["Problems"]) or unconfirmed
+    return "; ".join(filter(None, [report["Blocked"], *report["Problems"]])) or unconfirmed
 
 
 def _show(console: Console, report: dict[str, Any]) -> None:
     console.print(f"encryption between hosts: {summary(report)}", soft_wrap=True)
+    if report["Blocked"]:
+        console.print(f"  {report['Blocked']}", soft_wrap=True)
     if report["Warning"]:
         console.print(f"  {report['Warning']}; `swarm encryption on` ends that", soft_wrap=True)
 

@@ -30,7 +30,7 @@ from swarm_agent.identity.state import SavedState
 from swarm_agent.manager.gossip_keys import decode_meta, encode_meta, have_all
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.constraints import node_satisfies
-from swarm_agent.model.encryption_stages import HostEncryption
+from swarm_agent.model.encryption_stages import MAX_SILENT, EncryptionStage, HostEncryption
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Network, Node
 from swarm_agent.model.routes import is_router
@@ -108,7 +108,7 @@ class DataPlane:
         self._rows: dict[str, EndpointRow] = {}
         self.names = ContainerNames(state.node_id, self._rows, self._refresh)
         self.consumers = Consumers()
-        self.paths = PathMonitor(state.node_id, self._refresh)
+        self.paths = PathMonitor(state.node_id, self._refresh, self._proof_changed)
         self._subscriptions: dict[str, Subscription] = {}  # of `parts`
 
     @property
@@ -150,7 +150,14 @@ class DataPlane:
     @property
     def encryption(self) -> HostEncryption | None:
         """What this host does about the cluster's encryption; None if there is none, and at the start."""
-        return self.parts.network.encryption if self.parts is not None else None
+        told = self.parts.network.encryption if self.parts is not None else None
+        if told is None or told.stage is not EncryptionStage.PREPARED:
+            return told
+        return msgspec.structs.replace(told, unanswered=self.paths.unanswered_in_clear[:MAX_SILENT])
+
+    def _proof_changed(self) -> None:
+        if (told := self.encryption) is not None and told.stage is EncryptionStage.PREPARED:
+            self._on_data_path()
 
     # --- start and stop ----------------------------------------------------------------------------------------------
 

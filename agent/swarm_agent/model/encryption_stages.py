@@ -51,4 +51,5 @@ class HostEncryption(Object, frozen=True):
     stage: EncryptionStage = always(lambda: EncryptionStage.OFF)
     driver: str = ""  # "kernel" or "wireguard-go"
     silent: list[str] = []  # addresses of live hosts whose WireGuard does not answer
+    unanswered: list[str] = []  # in the stage prepared: addresses of live hosts that have not answered in clear text
     problem: str = ""  # why the host cannot do what the leader asks

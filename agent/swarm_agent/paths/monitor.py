@@ -21,6 +21,7 @@ from swarm_agent.network.plan.state import KernelState
 from swarm_agent.network.plan.tables import NetworkTables
 
 from . import findings
+from .clear_proof import ClearProof
 from .findings import BrokenPath
 from .rows import KEY, MAX_VERDICTS, TABLE, PathKind, PathRow, PathVerdict, RouterStanding, decode_row
 from .targets import PathTarget, own_sizes, targets
@@ -36,11 +37,16 @@ InKernel = Callable[[], tuple[NetworkTables, KernelState]]
 
 
 class PathMonitor:
-    """The paths of one host. `on_change` is called when `marked` would give another result."""
+    """The paths of one host. `on_change` is called when `marked` would give another result, and
+    `on_proof` when `unanswered_in_clear` has changed."""
 
-    def __init__(self, node_id: str, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, node_id: str, on_change: Callable[[], None], on_proof: Callable[[], None] = lambda: None
+    ) -> None:
         self._node_id = node_id
         self._on_change = on_change
+        self._on_proof = on_proof
+        self._proof = ClearProof()
         self._gossip: GossipNode | None = None
         self._task: asyncio.Task[None] | None = None
         self._asking: asyncio.Task[set[str]] | None = None
@@ -80,6 +86,11 @@ class PathMonitor:
     def cut_off(self, tables: NetworkTables) -> frozenset[str]:
         """Those of the unreached addresses whose host is known to run."""
         return findings.unreached(tables, {broken.path for broken in self._broken if broken.certain}, self._beside_mesh)
+
+    @property
+    def unanswered_in_clear(self) -> list[str]:
+        """The addresses of the hosts that are not known to answer without WireGuard."""
+        return self._proof.unanswered
 
     async def faults(self) -> list[Fault]:
         """One for each path that is certainly broken. Raises OSError if this host cannot send probes."""
@@ -125,6 +136,10 @@ class PathMonitor:
         verdicts = self._watch.verdicts
         self._publish(gossip, verdicts)
         self._conclude(findings.broken_paths(self._node_id, verdicts, self._accusations))
+        unanswered = self._proof.unanswered
+        self._proof.round(arrivals.answered, [it.path for it in self._broken], self._targets, self._rows)
+        if self._proof.unanswered != unanswered:
+            self._on_proof()
         sockets.send(probes, listen=self._watch.listens)
 
     def _give_up(self, error: Exception) -> None:

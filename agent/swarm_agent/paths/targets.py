@@ -27,6 +27,7 @@ class PathTarget:
     port: int  # UDP, between the hosts
     used: bool  # the peer has a task that this host can send to
     gateway: str = ""  # the peer's address on a network; "" for the mesh
+    encrypted: bool = False
 
 
 def own_sizes(state: KernelState) -> dict[PathKind, int]:
@@ -74,8 +75,8 @@ def _mesh_peers(tables: NetworkTables, state: KernelState) -> Iterator[tuple[str
 
 def _target(state: KernelState, link: str, underlay: str, size: int, *, used: bool, gateway: str = "") -> PathTarget:
     size = max(size, SMALL)
-    if uses_wireguard(state, link):
+    if encrypted := uses_wireguard(state, link):
         wire_size, port = size + VXLAN_OVERHEAD + WIREGUARD_OVERHEAD, state.wireguards[WIREGUARD_LINK].port
     else:
         wire_size, port = size + VXLAN_OVERHEAD, state.vxlans[link].port
-    return PathTarget(underlay, size, wire_size, port, used, gateway)
+    return PathTarget(underlay, size, wire_size, port, used, gateway, encrypted)

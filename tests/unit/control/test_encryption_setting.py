@@ -115,10 +115,20 @@ def test_a_host_that_cannot_encrypt_creates_no_encrypted_cluster():
         (SENDING, "off", node("b", ON), SENDING),
         (SENDING, "off", node("b", ON, problem="a failure"), PREPARED),
         (PREPARED, "off", node("b", PREPARED, silent=["10.1.1.1"]), OFF),
+        (PREPARED, "off", node("b", PREPARED, unanswered=["10.1.1.1"]), PREPARED),
+        (PREPARED, "off", node("b", PREPARED, unanswered=["10.1.1.1"], state="down"), OFF),
+        (PREPARED, "off", node("b", PREPARED, unanswered=["10.1.1.1"], problem="a failure"), OFF),
+        (PREPARED, "on", node("b", PREPARED, unanswered=["10.1.1.1"]), SENDING),
     ],
 )
 def test_the_next_stage_waits_for_each_host_that_it_would_cut_off(stage, setting, other, expected):
     assert encryption.next_stage(cluster_at(stage, setting), [node("a", stage), other]) is expected
+
+
+@pytest.mark.parametrize("lost", [{"state": "down"}, {"problem": "a failure"}])
+def test_a_host_that_is_down_or_stuck_need_not_answer_in_clear_text(lost):
+    hosts = [node("a", PREPARED, unanswered=["10.1.1.2"]), node("b", ON, address="10.1.1.2", **lost)]
+    assert encryption.next_stage(cluster_at(PREPARED, "off"), hosts) is OFF
 
 
 async def test_the_leader_takes_one_stage_for_each_confirmation():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -82,19 +82,39 @@ def goal_of(cluster: Cluster) -> EncryptionStage:
     return EncryptionStage.ON if wants_encryption(cluster.spec.labels) else EncryptionStage.OFF
 
 
-def next_stage(cluster: Cluster, nodes: Iterable[Node]) -> EncryptionStage:
+def next_stage(cluster: Cluster, nodes: Sequence[Node]) -> EncryptionStage:
     """The stage that the hosts should be told now."""
     goal = goal_of(cluster)
     if cluster.encryption is goal or any(_holds_back(node, cluster.encryption, goal) for node in nodes):
         return cluster.encryption
-    return cluster.encryption.towards(goal)
+    return cluster.encryption if _blocked(cluster, nodes) else cluster.encryption.towards(goal)
+
+
+def _blocked(cluster: Cluster, nodes: Sequence[Node]) -> list[str]:
+    """Who gets no answer in clear text from whom, before the last step to `off`.
+
+    A host that is down or whose WireGuard fails does not count, because only that step may repair it.
+    """
+    if cluster.encryption is not EncryptionStage.PREPARED or goal_of(cluster) is not EncryptionStage.OFF:
+        return []
+    sound = [node for node in nodes if node.status.state != "down" and not _told(node).problem]
+    names = {_address(node): _name(node) for node in sound}
+    found = []
+    for node in sound:
+        if others := [names[address] for address in _told(node).unanswered if address in names]:
+            found.append(f"{_name(node)} gets no answer in clear text from {', '.join(others)}")
+    return found
+
+
+def _told(node: Node) -> HostEncryption:
+    return node.description.encryption or HostEncryption()
 
 
 def _holds_back(node: Node, stage: EncryptionStage, goal: EncryptionStage) -> bool:
     """Whether the next stage would cut this host off. One that is down gets the current stage when it returns."""
     if node.status.state == "down":
         return False
-    told = node.description.encryption or HostEncryption()
+    told = _told(node)
     if goal is EncryptionStage.OFF:  # a host whose WireGuard fails must not block the way out
         return told.stage.rank > stage.rank and not told.problem
     is_unproven = stage is EncryptionStage.PREPARED and bool(told.silent or told.problem)
@@ -124,6 +144,7 @@ class EncryptionReport(msgspec.Struct, frozen=True, rename=api_name):
     nodes: list[EncryptionOfNode]
     waiting_for: list[str]  # the names of the other hosts
     problems: list[str]
+    blocked: str  # which hosts do not reach each other yet, now that they send clear text again
     warning: str  # about clear text on public addresses
     refusal: str  # why encryption cannot be turned on
 
@@ -137,6 +158,7 @@ def report(view: Reader) -> EncryptionReport:
     waiting = [_name(node) for node in behind if node.status.state != "down"]
     public = [f"{entry.hostname} ({entry.address})" for entry in entries if is_public(entry.address)]
     is_exposed = bool(public) and len(nodes) > 1 and goal is EncryptionStage.OFF
+    blocked = "; ".join(_blocked(cluster, nodes)[:MAX_NAMES])
     return EncryptionReport(
         setting=cluster.spec.labels.get(LABEL, ""),
         stage=stage,
@@ -144,13 +166,14 @@ def report(view: Reader) -> EncryptionReport:
         nodes=entries,
         waiting_for=waiting,
         problems=sorted(f"{trouble.text}: {trouble.reason}" for trouble in troubles(view)),
+        blocked=f"{blocked}: {_opening(cluster.data_path_port or DEFAULT_DATA_PATH_PORT)}" if blocked else "",
         warning=f"containers' traffic crosses the internet in clear text to {_listed(public)}" if is_exposed else "",
         refusal=_refusal(nodes) if goal is EncryptionStage.OFF else "",
     )
 
 
 def _entry(node: Node) -> EncryptionOfNode:
-    told = node.description.encryption or HostEncryption()
+    told = _told(node)
     stage = told.stage if node.status.state == "ready" else "unknown"
     return EncryptionOfNode(node.id, _name(node), _address(node), can_encrypt(node), stage, told.driver)
 
@@ -177,8 +200,11 @@ def troubles(view: Reader) -> Iterator[EncryptionTrouble]:
         elif told.silent:
             names = {_address(other): _name(other) for other in nodes}
             others = ", ".join(names.get(address, address) for address in told.silent)
-            remedy = f"open {port}/udp between them, also in the provider's firewall"
-            yield EncryptionTrouble(node.id, name, f"{name} gets no answer from WireGuard on {others}", remedy)
+            yield EncryptionTrouble(node.id, name, f"{name} gets no answer from WireGuard on {others}", _opening(port))
+
+
+def _opening(port: int) -> str:
+    return f"open {port}/udp between them, also in the provider's firewall"
 
 
 def _address(node: Node) -> str:

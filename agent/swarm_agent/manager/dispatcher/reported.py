@@ -86,7 +86,9 @@ def description(report: NodeDescription) -> NodeDescription:
     if (told := report.encryption) is not None:
         silent = list(map(address, told.silent[:MAX_SILENT]))
         driver, problem = one_line(told.driver, MAX_PATH), one_line(told.problem, MAX_TEXT)
-        report = replace(report, encryption=replace(told, driver=driver, silent=silent, problem=problem))
+        unanswered = list(map(address, told.unanswered[:MAX_SILENT]))
+        told = replace(told, driver=driver, silent=silent, unanswered=unanswered, problem=problem)
+        report = replace(report, encryption=told)
     known = (it for it in report.short_disks[:MAX_SHORTAGES] if it.resource in disks.LIMITS)
     return replace(report, short_disks=[replace(it, path=one_line(it.path, MAX_PATH)) for it in known])
 

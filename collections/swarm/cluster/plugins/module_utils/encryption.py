@@ -44,6 +44,8 @@ def exposure(report: Json, addresses: Iterable[str]) -> str:
 
 def obstacles(report: Json) -> list[str]:
     """Why some host does not do what the setting says; empty if all do."""
+    if report["Blocked"]:
+        return [f"{report['Blocked']}, or turn encryption on again", *report["Problems"]]
     if report["Problems"] or report["Settled"]:
         return list(report["Problems"])
     return [f"no confirmation from {', '.join(report['WaitingFor']) or 'the leader'}"]

@@ -286,6 +286,8 @@ options:
       - Whether WireGuard encrypts all traffic between the hosts, which is that of overlay networks, published ports
         and routers. It needs 4790/udp between the hosts, and on each host WireGuard in the kernel or wireguard-go.
       - A change restarts no task. The module waits until each host that is not down has confirmed it.
+      - V(false) needs 4789/udp between the hosts. If they get no answer there, their traffic stops, and the module
+        fails. The setting stays.
       - If omitted, a new cluster is encrypted if this host's address or one of O(host_addresses) is public, and an
         existing cluster stays as it is.
     type: bool

@@ -382,7 +382,7 @@ QUICKEST = {"_stop_surplus": 3, "victims": 3, "was_assigned": 3, "history_limit"
         (update, "update_config", too_parallel, only_updates),
         (update, "_idle_since", lambda plan, *_: plan.now, only_updates),
         (update, "_is_starting", lambda _: False, only_updates),
-        (restart, "_still_stops", lambda *_: False, only_updates),
+        (restart, "still_stops", lambda *_: False, only_updates),
         (restart, "_stop_surplus", lambda *_: None, any_life),
         (rebalancer, "why_not", lambda *_, **__: "", only_moves),
         (jobs, "what_is_due", never_busy, only_schedules),

@@ -32,6 +32,7 @@ from .predicates import (
     mode_of,
     node_is_lost,
     occupies_node,
+    still_stops,
     was_assigned,
 )
 from .scheduler.filters import Demand, objections
@@ -255,6 +256,8 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     waiting = [task for task in live if _waits_for_node(task) or task.status.state is TaskState.NEW]
     reasons = Counter(state_of(facts, task, now) for task in waiting)
     reasons.update(task.status.err for task in live if is_held(task))
+    stopping = (task for task in tasks if is_running(task) and still_stops(task, facts.nodes.get(task.node_id)))
+    reasons.update(f"should stop, but is still running on node {facts.host(task.node_id)}" for task in stopping)
     for reason, count in reasons.most_common(WAITING_SHOWN):
         sentences.append(f"{counted(count, 'task')}: {reason}")
     sample = next((task for task in waiting if _waits_for_node(task)), None)

@@ -107,6 +107,11 @@ def occupies_node(task: Task) -> bool:
     return task.status.state in _ON_NODE
 
 
+def still_stops(task: Task, node: Node | None) -> bool:
+    """Whether the task should stop and has not yet, on a node that is not lost."""
+    return not is_live(task) and not has_ended(task) and was_assigned(task) and not node_is_lost(node)
+
+
 def accepts_tasks(node: Node | None) -> bool:
     """The node gets new tasks: it is ready and active, and no fault keeps them away."""
     return node is not None and node.status.state == "ready" and is_active(node) and not is_unfit(node)

@@ -8,11 +8,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from swarm_agent.manager.orchestrator.tasks import changed_ns, is_waiting, restart_ns
-from swarm_agent.manager.predicates import is_held, is_live
+from swarm_agent.manager.predicates import is_held, is_live, still_stops
 from swarm_agent.manager.scheduler.pins import StoreLedger, rival_of
 from swarm_agent.model import specs
-from swarm_agent.model.checks import STALLED_AFTER
-from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.checks import STALLED_AFTER, engine_is_silent
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
 from swarm_agent.store.view import Reader
@@ -60,5 +60,16 @@ def _reason(view: Reader, task: Task) -> str:
     if task.status.state is TaskState.ASSIGNED:
         return f"{host_name(view, task.node_id)} has not accepted it"
     if task.status.state is TaskState.READY:
-        return rival_of(StoreLedger(view), task) or "the previous task of its slot has not stopped"
+        return rival_of(StoreLedger(view), task) or f"the previous task of its slot has not stopped{_where(view, task)}"
     return f"it stays in the state {task.status.state}; see: swarmctl explain {task.name}"
+
+
+def _where(view: Reader, task: Task) -> str:
+    """The host of the task's predecessor, as the end of a sentence."""
+    for other in view.find(Task, service_id=task.service_id):
+        node = view.get(Node, other.node_id)
+        is_of_slot = other.slot == task.slot if task.slot else other.node_id == task.node_id
+        if is_of_slot and still_stops(other, node):
+            cause = ", whose engine does not answer" if engine_is_silent(node) else ""
+            return f" on {host_name(view, other.node_id)}{cause}"
+    return ""

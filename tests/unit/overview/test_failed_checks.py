@@ -5,8 +5,9 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.model.checks import STALLED_AFTER
-from swarm_agent.model.objects import Fault, Node
+from swarm_agent.model.objects import Fault, Node, Service
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.node import cluster_metrics
@@ -59,3 +60,16 @@ async def test_a_restart_delay_is_no_stall():
     world, due = await World().start(), rfc3339(time.time_ns() + 3600 * SECOND)
     await world.put(world.task("t2", 2, "n2", TaskState.READY, desired_state=TaskState.READY, restart_after=due))
     assert problems_after(world, 3600) == []
+
+
+async def test_a_task_that_waits_for_its_predecessor_names_that_host_and_its_engine():
+    world = await World().start()
+    await world.put(
+        replace(world.get(Node, "n2"), faults=[Fault(check="engine")]),
+        world.task("t2", 2, "n2", desired_state=TaskState.SHUTDOWN),
+        world.task("t3", 2, "n1", TaskState.READY, desired_state=TaskState.READY),
+    )
+    reason = "the previous task of its slot has not stopped on host2, whose engine does not answer"
+    assert ("task web.2.t3 makes no progress", reason) in problems_after(world, STALLED_AFTER + 30)
+    facts = explain(ClusterFacts(world.store.view()), world.get(Service, "web"), time.time_ns()).facts
+    assert "1 task: should stop, but is still running on node host2" in facts

@@ -9,9 +9,11 @@ from msgspec.structs import replace
 
 from swarm_agent.cli.screen import plain
 from swarm_agent.manager.explain import ClusterFacts
+from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.base import encode
 from swarm_agent.model.objects import NodeStatus, Service
 from swarm_agent.model.routes import HOST, PATH
+from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume_labels import LABEL, LOCAL, MANAGED
 from swarm_agent.model.volume_messages import Found, MoveProgress
@@ -208,3 +210,13 @@ async def test_a_failing_router_is_one_problem_for_all_routes(world):
     assert (problem.name, problem.reason) == ("blog.test", "router host2: port 443 is in use")
     assert problem.text == "the route needs attention (and 1 other route)"
     assert world.metrics()['swarm_routers{state="failing"}'] == 1
+
+
+async def test_data_is_not_left_while_the_old_task_runs_and_its_successor_waits(world):
+    service, task = kit.running("cache", "n1", volume="keys")
+    old, ready = replace(task, desired_state=TaskState.SHUTDOWN), replace(task.status, state=TaskState.READY)
+    new = replace(task, id="next", node_id="n2", desired_state=TaskState.READY, status=ready)
+    await world.put(service, old, new, kit.report("n1", Found("keys")))
+    assert warnings_of(world.store.view(), service) == []
+    await world.put(replace(old, status=replace(task.status, state=TaskState.SHUTDOWN)))
+    assert [warning.hostname for warning in warnings_of(world.store.view(), service) if warning.left] == ["host1"]

@@ -33,6 +33,7 @@ from swarm_agent.manager.predicates import (
     is_paused,
     is_running,
     node_is_lost,
+    still_stops,
     update_state,
     was_assigned,
 )
@@ -122,7 +123,7 @@ def _start_when_due(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> Non
     """Start a waiting replacement if its delay is over, its predecessors have stopped and its dependencies are met."""
     if _awaits_dependencies(plan, task) or not plan.is_due(restart_ns(task)) or has_rival(plan, task):
         return
-    stopping = [other for other in plan.current(tasks) if _still_stops(plan, other)]
+    stopping = [other for other in plan.current(tasks) if still_stops(other, plan.node_of(other))]
     if any(may_write_unseen(plan, other) for other in stopping):
         return
     if stopping and not plan.is_due(created_ns(task) + STOP_TIMEOUT):
@@ -142,13 +143,6 @@ def _awaits_dependencies(plan: ServicePlan, task: Task) -> bool:
     if task.status.err != reason and (reason or is_held(task)):
         plan.change(task, status=replace(task.status, err=reason))
     return wait is not None
-
-
-def _still_stops(plan: ServicePlan, task: Task) -> bool:
-    """Whether the task is still stopping on a node that is not lost."""
-    if is_live(task) or has_ended(task) or not was_assigned(task):
-        return False
-    return not node_is_lost(plan.node_of(task))
 
 
 def _siblings(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> list[Task]:

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.orchestrator.tasks import may_run_on
-from swarm_agent.manager.predicates import is_live, mode_of, occupies_node
+from swarm_agent.manager.orchestrator.tasks import is_waiting, may_run_on
+from swarm_agent.manager.predicates import is_live, mode_of, occupies_node, still_stops
 from swarm_agent.model.kept_folders import SCRATCH, covers, is_scratch
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volume_api import DataWarning
@@ -42,8 +42,8 @@ def warnings_of(view: Reader, service: Service) -> list[DataWarning]:
     if not _is_unprotected(service):
         return list(_anonymous(view, service)) if is_managed(service.spec.labels) else []
     places: dict[str, set[str]] = {}
-    for task in view.find(Task, service_id=service.id):
-        for name, mount in mounts_of(task).items() if is_live(task) and occupies_node(task) else ():
+    for task in _placed(view, service):
+        for name, mount in mounts_of(task).items():
             found = found_on(view, task.node_id, name)
             if not mount.read_only and not _has_owner(by_name(view, name)) and not (found and found.external):
                 places.setdefault(name, set()).add(task.node_id)
@@ -53,6 +53,18 @@ def warnings_of(view: Reader, service: Service) -> list[DataWarning]:
         for name, nodes in sorted(places.items())
         for node_id in sorted(nodes)
     ]
+
+
+def _placed(view: Reader, service: Service) -> list[Task]:
+    """The service's live tasks on nodes, without those that wait for a predecessor on another node."""
+    tasks = view.find(Task, service_id=service.id)
+    stopping = {task.slot: task.node_id for task in tasks if _still_stops(view, task)}
+    placed = (task for task in tasks if is_live(task) and occupies_node(task))
+    return [task for task in placed if not is_waiting(task) or stopping.get(task.slot) in (None, task.node_id)]
+
+
+def _still_stops(view: Reader, task: Task) -> bool:
+    return still_stops(task, view.get(Node, task.node_id))
 
 
 def _anonymous(view: Reader, service: Service) -> Iterator[DataWarning]:
@@ -75,7 +87,8 @@ def folders_outside(view: Reader, service: Service, volume: Volume) -> list[str]
 
 
 def _left(view: Reader, service: Service, name: str, nodes: set[str]) -> Iterator[DataWarning]:
-    used = {task.node_id for task in view.find(Task, volume=name) if is_live(task) and occupies_node(task)}
+    users = view.find(Task, volume=name)
+    used = {task.node_id for task in users if (is_live(task) and occupies_node(task)) or _still_stops(view, task)}
     now_on = ", ".join(sorted(hostname(view, node_id) for node_id in nodes)[:SHOWN])
     for node_id, found in found_anywhere(view, name).items():
         if found.exists and not found.external and node_id not in used:

@@ -69,8 +69,8 @@ MEANINGS = {
     ),
     FIREWALL: Meaning(
         "the engine's firewall rules on {host} are gone",
-        "new tasks prefer other hosts. Run `systemctl restart docker` on {host}, which restarts its containers. "
-        "Then find what flushed the rules, such as `flush ruleset` in /etc/nftables.conf",
+        "new tasks prefer other hosts. Run `systemctl restart docker` on {host}; with live-restore, its containers "
+        "keep running. Then find what flushed the rules, such as `flush ruleset` in /etc/nftables.conf",
         Effect.AVOID,
     ),
     PROGRESS: Meaning(

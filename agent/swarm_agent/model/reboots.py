@@ -25,12 +25,15 @@ class Absence(Object, frozen=True):
     `findings`: a bad one needs the user's consent to its kind: quorum, manager, router, service or volume.
     `remaining`: by service, why the host cannot go down yet. `unsettled`: by service or volume, what still moves in the
     cluster or has not returned to the host. `floating`: the address that it holds, if another router can take it.
+    `own_paths`, `other_paths`: the broken paths between this host and another, and between two others.
     """
 
     findings: list[LossFinding] = always(list)
     remaining: dict[str, str] = always(dict)
     unsettled: dict[str, str] = always(dict)
     floating: str = always(str)
+    own_paths: list[str] = always(list)
+    other_paths: list[str] = always(list)
 
 
 def is_rebooting(node: Node | None) -> bool:

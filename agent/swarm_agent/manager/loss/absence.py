@@ -7,14 +7,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator import evacuation
-from swarm_agent.manager.predicates import is_running, mode_of
+from swarm_agent.manager.predicates import is_running, mode_of, node_is_lost
 from swarm_agent.manager.routes.floating import floating_addresses
 from swarm_agent.manager.scheduler import mobility
+from swarm_agent.model.checks import meaning_of, shows_peer_runs, worded
 from swarm_agent.model.losses import BAD, OK, SEVERITIES, WARNING, LossFinding
 from swarm_agent.model.objects import Node, Service, Stored, Task
 from swarm_agent.model.reboots import Absence
 from swarm_agent.model.volume_labels import local_mounts, mounts_of
 from swarm_agent.model.words import counted, listed
+from swarm_agent.store.view import Reader
 
 from . import names
 from .rehearsal import Rehearsal, copy_of, rehearse_reboot
@@ -28,12 +30,28 @@ def predict(objects: Sequence[Stored], addresses: Mapping[str, Collection[str]],
     for service in mobility.services_on(run.before, node.id):
         found += _of_service(run, service)
     held = (one.address for one in floating_addresses(run.before) if run.host in one.holders and one.standby)
+    paths = _broken_paths(run.before)
     return Absence(
         findings=sorted(found, key=lambda one: SEVERITIES.index(one.severity)),
         remaining=dict(evacuation.remaining(run.before, node)),
         unsettled=dict(evacuation.unsettled(run.before, node)),
         floating=next(held, ""),
+        own_paths=[text for ends, text in paths.items() if node.id in ends],
+        other_paths=[text for ends, text in paths.items() if node.id not in ends],
     )
+
+
+def _broken_paths(view: Reader) -> dict[frozenset[str], str]:
+    """A text for each pair of hosts that do not reach each other. Drained and lost hosts have no traffic."""
+    used = {node.id: node for node in view.all(Node) if node.spec.availability != "drain" and not node_is_lost(node)}
+    found: dict[frozenset[str], str] = {}
+    for node in used.values():
+        for fault in node.faults:
+            if shows_peer_runs(fault) and fault.peer in used:
+                meaning, hosts = meaning_of(fault), (node.description.hostname, used[fault.peer].description.hostname)
+                text = worded(f"{meaning.text} ({meaning.remedy})", fault, *hosts)
+                found.setdefault(frozenset((node.id, fault.peer)), text)
+    return found
 
 
 def _of_managers(run: Rehearsal) -> Iterator[LossFinding]:

@@ -134,7 +134,8 @@ class Absence:
     def wait_until_present(self) -> None:
         advice = f"See `journalctl -b -u swarm-agent -u docker -u swarm-router` on {self.host}."
         advice += " The host gets no tasks until you run this playbook again."
-        self._wait(self._missing, f"{self.host} has not returned to the cluster", advice, self._timeout)
+        subject = f"{self.host} has not returned to the cluster"
+        self._wait(lambda: self._missing() or self._cut_off(), subject, advice, self._timeout)
 
     def end(self) -> None:
         """Undo `begin`."""
@@ -150,7 +151,8 @@ class Absence:
         self._update(change)
 
     def wait_for_services(self) -> None:
-        self._wait(self._unhealthy, f"{self.host} is up, but the services are not back", _IGNORE, self._timeout)
+        subject = f"{self.host} is up, but the services are not back"
+        self._wait(lambda: self._unhealthy() or self._cut_off(), subject, _IGNORE, self._timeout)
 
     def _update(self, change: Callable[[Json], Json]) -> None:
         """Repeats the write after a conflict, and while a leader hands over."""
@@ -213,12 +215,17 @@ class Absence:
         found += filter(None, map(router_problem, own))
         return found + (self._floating_problems() if own else [])
 
+    def _cut_off(self) -> list[str]:
+        """A firewall's rule or WireGuard may not outlive a reboot. Not asked before it: it may be the cure."""
+        return list(self.ask(with_names=False)["OwnPaths"])
+
     def _floating_problems(self) -> list[str]:
         return [one["Problem"] for one in route_list(self._client).get("Floating") or () if one["Problem"]]
 
     def _unhealthy(self) -> list[str]:
         nodes, services = self._client.get("/nodes"), self._client.get("/services", status=True)
         ignored = {*self._ignored, *short_by_drains(nodes, services, managed_volumes(self._client))}
-        unsettled = self.ask(with_names=False)["Unsettled"]
-        found = [*self._missing(), *problems(nodes, services, [], ignored, managers=False)]
+        answer = self.ask(with_names=False)
+        unsettled = answer["Unsettled"]
+        found = [*self._missing(), *answer["OtherPaths"], *problems(nodes, services, [], ignored, managers=False)]
         return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))

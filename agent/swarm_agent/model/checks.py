@@ -88,7 +88,7 @@ MEANINGS = {
     ),
     LARGE_PACKETS: Meaning(
         "large packets are lost between {host} and {peer}",
-        "repair the network between them, or lower the MTU of both hosts' interfaces to what it carries. "
+        "repair the network between them, or lower the MTU of all hosts' interfaces to what it carries. "
         "The playbook netcheck.yml measures that",
     ),
     PYTHON: Meaning(

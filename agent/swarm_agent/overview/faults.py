@@ -5,7 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_agent.manager.predicates import is_unfit, node_is_lost
-from swarm_agent.model.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, shows_peer_runs, worded
+from swarm_agent.model.checks import (
+    LINK,
+    PROGRESS,
+    causes_of_silence,
+    meaning_of,
+    reason_for,
+    shows_peer_runs,
+    worded,
+)
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.store.view import Reader
 
@@ -27,6 +35,11 @@ def current(view: Reader, own: OwnFaults | None = None) -> Iterator[tuple[Node, 
                 yield node, fault
 
 
+def cut_off(view: Reader) -> set[str]:
+    """The ids of the hosts that are known to run, but lack a link. If such a one is down, the link is its problem."""
+    return {fault.peer for _, fault in current(view) if fault.check == LINK}
+
+
 def problems(view: Reader, own: OwnFaults | None = None) -> Iterator[Problem]:
     """One for each fault. Two hosts that name each other are one problem."""
     told: set[tuple[str, str]] = set()
@@ -39,12 +52,16 @@ def problems(view: Reader, own: OwnFaults | None = None) -> Iterator[Problem]:
 
 def _problem(node: Node, fault: Fault, peer: Node | None) -> Problem:
     meaning, names = meaning_of(fault), (_name(node), _name(peer) if peer else "")
+    reason = reason_for(fault, *names)
+    if fault.check == LINK and peer is not None and node_is_lost(peer):
+        effect = "its tasks are replaced, and those with managed volumes wait"
+        reason = f"{names[1]} runs, but counts as down because the leader does not hear it: {effect}; {reason}"
     return Problem(
         kind=fault.check,
         id="/".join(filter(None, (*sorted((node.id, fault.peer)), fault.subject))),
         name=_name(node),
         text=worded(meaning.text, fault, *names),
-        reason=reason_for(fault, *names),
+        reason=reason,
         severity=meaning.severity,
     )
 

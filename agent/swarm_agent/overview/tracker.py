@@ -184,7 +184,8 @@ class OverviewTracker:
         managers = quorum_problem(self._nodes.values(), has_leader=has_leader)
         services = self._services.values()
         problems = [managers] if managers is not None else []
-        problems += self._node_problems.values()
+        cut_off = faults.cut_off(view) if self._node_problems else set()
+        problems += [problem for problem in self._node_problems.values() if problem.id not in cut_off]
         problems += [service.problem for service in services if service.problem is not None]
         problems += (*self._volumes.problems(), *self._routes.problems())
         problems += faults.problems(view, self.own_faults)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.model.checks import STALLED_AFTER
-from swarm_agent.model.objects import Fault, Node, Service
+from swarm_agent.model.objects import Fault, Node, NodeStatus, Service
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.node import cluster_metrics
@@ -73,3 +73,13 @@ async def test_a_task_that_waits_for_its_predecessor_names_that_host_and_its_eng
     assert ("task web.2.t3 makes no progress", reason) in problems_after(world, STALLED_AFTER + 30)
     facts = explain(ClusterFacts(world.store.view()), world.get(Service, "web"), time.time_ns()).facts
     assert "1 task: should stop, but is still running on node host2" in facts
+
+
+async def test_a_host_that_runs_without_a_link_to_the_leader_is_not_called_down():
+    world = await World().start()
+    leader, other = world.get(Node, "n1"), world.get(Node, "n2")
+    await world.put(replace(leader, faults=[Fault("link", peer="n2")]), replace(other, status=NodeStatus(state="down")))
+    [(text, reason)] = problems_after(world, 0)
+    assert text == "host1 and host2 have no link to each other" and "host2 runs, but counts as down" in reason
+    await world.put(leader)  # the verdict ends with the peer
+    assert [text for text, _ in problems_after(world, 0)] == ["the host is down"]

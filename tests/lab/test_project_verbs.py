@@ -249,6 +249,7 @@ def test_a_forwarded_port_carries_exact_bytes_and_follows_its_replica(shop):
     assert "nothing listens on TCP port 7000; the task listens on 7001, 7002" in shop.type(
         "swarm forward --index 2 web.app :7000", code=1
     )
+    assert "has no replica 3; it has 2" in shop.type("swarm forward --index 3 web.app :7001", code=1)
     noise = (shop.folder / "noise").read_bytes()
     with forwarded(shop, *SERVERS) as connect, connect(7002) as idle:
         name = idle.makefile().readline()  # the server speaks first

@@ -22,6 +22,11 @@ def test_a_bad_mapping(text):
         mapping(text)
 
 
+def test_a_port_of_this_machine_leads_to_one_port(tmp_path, capsys):
+    assert main(["-H", f"unix://{tmp_path}/none", "-p", "shop", "forward", "db", "7001:1", "7001:2"]) == 1
+    assert "port 7001 of this machine is named twice" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("listen", ["127.0.0.1", "127.0.0.2"])
 def test_a_server_of_this_machine_is_not_taken_for_the_task(listen, tmp_path, capsys):
     with socket.create_server(("127.0.0.1", 0)) as server:

@@ -63,6 +63,9 @@ def forward(session: Session, options: argparse.Namespace, output: Output) -> No
     swarm forward db 5432
     swarm forward db 15432:5432
     """
+    chosen = [it.local for it in options.mappings if it.local]
+    if twice := [port for port in chosen if chosen.count(port) > 1]:
+        raise ClientError(f"port {twice[0]} of this machine is named twice; write :PORT for a free one")
     with contextlib.ExitStack() as resources:
         selector = resources.enter_context(selectors.DefaultSelector())
         listeners = [resources.enter_context(_listen(options.address, it)) for it in options.mappings]

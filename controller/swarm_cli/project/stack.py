@@ -81,6 +81,9 @@ class Stack:
             if it["Status"]["State"] in ("running", "starting") and it["DesiredState"] in ("running", "complete")
             if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))
         ]
+        replicas = read(service, "Spec.Mode.Replicated.Replicas")
+        if not tasks and slot and replicas and slot > replicas:
+            raise ClientError(f"{self.short(service)} has no replica {slot}; it has {replicas}")
         if not tasks:
             name = self.short(service) + (f".{slot}" if slot else "")
             raise ClientError(f"{name} has no running task; see `swarm ps`, or start a command with `swarm run`")

@@ -17,7 +17,13 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 TARGET = ROOT / "docs" / "guide" / "modules.md"
-KINDS = {"module": "Modules", "inventory": "Inventory", "callback": "Callback", "become": "Become method"}
+KINDS = {
+    "module": "Modules",
+    "inventory": "Inventory",
+    "callback": "Callback",
+    "become": "Become method",
+    "lookup": "Lookup",
+}
 HEAD = """# Modules and plugins of swarm.cluster
 
 Written by `docs/module_reference.py` from the modules' own documentation; do not edit it. `ansible-doc` shows the same

@@ -7,6 +7,7 @@
 - name: Find new hosts
   hosts: managers:workers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: preflight
@@ -37,6 +38,7 @@
 - name: Add new hosts to the cluster
   hosts: add_newcomers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: engine

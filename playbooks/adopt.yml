@@ -5,12 +5,10 @@
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager -e swarm_adopt_apply=true -e @secrets.yml
 # secrets.yml (in a vault) has swarm_adopt_secrets: {NAME: VALUE}. docs/guide/variables.md has more variables.
-- name: Choose the become method
-  ansible.builtin.import_playbook: choose_sudo.yml
-
 - name: Read the Docker Swarm
   hosts: "{{ swarm_adopt_from | default(adopt_from | default('')) or 'localhost' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
@@ -32,6 +30,7 @@
 - name: Import the objects
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm

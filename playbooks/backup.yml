@@ -10,6 +10,7 @@
 - name: Back up the cluster
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   vars:
     backup_name: "{{ manager_state.cluster_id }}-{{ now(utc=true).strftime('%Y%m%dT%H%M%SZ') }}.snapshot"

@@ -13,6 +13,3 @@
           The inventory {{ ansible_inventory_sources | default([]) | join(', ') }} has no host in the group managers. Add
           your hosts as in inventories/three-nodes.yml, or choose another file with -i.
         quiet: true
-
-- name: Choose the become method
-  ansible.builtin.import_playbook: choose_sudo.yml

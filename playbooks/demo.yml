@@ -4,6 +4,7 @@
 - name: Run a demo
   hosts: managers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   vars:
     demo_routers: "{{ demo_cluster.nodes | selectattr('id', 'in', demo_cluster.routers | map(attribute='id') | list) | map(attribute='address') | list }}"

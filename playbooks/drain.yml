@@ -9,6 +9,7 @@
 - name: Set the node's availability
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm

@@ -6,6 +6,7 @@
 - name: Find managers that answer
   hosts: managers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tags: [always]
   vars:

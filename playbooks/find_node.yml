@@ -8,6 +8,7 @@
   # For an inventory name, query only that host. For any other name, query all hosts.
   hosts: "{{ find_name if find_name in groups['all'] else 'managers:workers' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
@@ -32,6 +33,7 @@
 - name: Find the node
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm

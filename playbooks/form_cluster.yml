@@ -3,6 +3,7 @@
 - name: Create the cluster or update its settings
   hosts: "{{ form_hosts | default('all:!all') }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tasks:
     - name: Create the cluster or update its settings
@@ -13,6 +14,7 @@
 - name: Join the cluster and configure the nodes
   hosts: "{{ 'cluster_differing' if 'cluster_differing' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: node
@@ -20,6 +22,7 @@
 - name: Show the cluster
   hosts: "{{ form_hosts | default('all:!all') }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tasks:
     - name: Check that one router holds the floating address

@@ -7,6 +7,7 @@
 - name: Check the network between hosts
   hosts: managers:workers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   any_errors_fatal: true
   roles:

@@ -32,6 +32,7 @@
 - name: Plan the reboots
   hosts: reboot_chosen
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   any_errors_fatal: true
   roles:
@@ -43,6 +44,7 @@
 - name: Reboot the hosts
   hosts: "{{ 'reboot_in_turn' if 'reboot_in_turn' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   serial: 1
   max_fail_percentage: 0
@@ -58,6 +60,7 @@
 - name: Show the cluster
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tasks:
     - name: Show the cluster

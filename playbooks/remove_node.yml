@@ -9,6 +9,7 @@
 - name: Drain the node
   hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_target'] | default([])) | first | default('nobody') }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
@@ -89,6 +90,7 @@
 - name: Remove the host from the cluster
   hosts: "{{ 'swarm_target' if 'swarm_target' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tasks:
     - name: Leave the cluster
@@ -105,6 +107,7 @@
 - name: Delete the node
   hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_target'] | default([])) | first | default('nobody') }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   vars:
     remove_name: "{{ hostvars[groups['swarm_answering'][0]].target_node.id }}"
@@ -133,6 +136,7 @@
 - name: Close the firewalls to the removed host
   hosts: "{{ 'managers:workers' if 'remove_deleting' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm

@@ -8,6 +8,7 @@
 - name: Remove the cluster
   hosts: workers:managers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm

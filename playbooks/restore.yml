@@ -7,12 +7,10 @@
 # first (docker swarm leave --force). Use `docker node rm` to remove nodes that do not come back. For a host with
 # several addresses, set the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
 # For a scheduled state backup, give swarm_backup_repository instead of swarm_backup_file.
-- name: Choose the become method
-  ansible.builtin.import_playbook: choose_sudo.yml
-
 - name: Collect the state backups that the hosts keep
   hosts: managers:workers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
@@ -24,6 +22,7 @@
 - name: Restore the cluster
   hosts: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm

@@ -9,6 +9,7 @@
 - name: Declare networks, secrets, configs and services
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   vars:
     services_logins:

@@ -9,6 +9,7 @@
   # plugins once, before these processes start. That saves a tenth of the controller's processor time.
   hosts: "{{ ['managers', 'workers'] | select('in', groups) | join(':') | default('all:!all', true) }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: preflight
@@ -41,6 +42,7 @@
 - name: Restart the agents one by one
   hosts: "{{ 'agent_restarting' if 'agent_restarting' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   serial: 1
   max_fail_percentage: 0

@@ -6,6 +6,7 @@
 - name: Show the cluster
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tasks:
     - name: Show the cluster

@@ -13,6 +13,7 @@
 - name: Check the hosts
   hosts: managers:workers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: preflight
@@ -31,6 +32,7 @@
 - name: Repair agents that have lost their Python
   hosts: "{{ 'upgrade_stranded' if 'upgrade_stranded' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   any_errors_fatal: true
   vars: &upgrade_vars
@@ -51,6 +53,7 @@
 - name: Check the cluster
   hosts: managers:workers
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
@@ -87,6 +90,7 @@
 - name: Upgrade workers
   hosts: "{{ 'upgrade_worker' if 'upgrade_worker' in groups else 'all:!all' }}"
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   serial: "{{ swarm_upgrade_serial | default(1) }}"
   max_fail_percentage: 0
@@ -101,6 +105,7 @@
 - name: Upgrade managers
   hosts: upgrade_manager:upgrade_leader
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   serial: 1
   max_fail_percentage: 0
@@ -114,6 +119,7 @@
 - name: Show the cluster
   hosts: swarm_answering[0]
   become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   tasks:
     - name: Show the cluster

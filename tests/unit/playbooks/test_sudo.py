@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
 import yaml
 from ansible.plugins.become import sudo as builtin
 from ansible_collections.swarm.cluster.plugins.become import sudo as own
@@ -20,36 +21,42 @@ shift 6
 exec "$@"
 """
 PROMPTS = {"classic": "%s", "rust": "[sudo: %s] Password: "}
+# Called as `su USER -c COMMAND`. It refuses the options of sudo.
+SU = '#!/bin/sh\n[ "$1" = other ] && exec sh -c "$3"\n'
+METHOD = "{{ lookup('swarm.cluster.become_method') }}"
 
 
-def play_after_the_check(fleet: Fleet, task: dict[str, Any], *options: str) -> Run:
+def play_like_ours(fleet: Fleet, task: dict[str, Any], *options: str, method: str = METHOD) -> Run:
     plays = [
         {"ansible.builtin.import_playbook": "playbooks/check_inventory.yml"},
-        {"hosts": "managers:workers", "gather_facts": False, "tasks": [task]},
+        {"hosts": "managers:workers", "gather_facts": False, "become_method": method, "tasks": [task]},
     ]
     (fleet.folder / "project" / "own.yml").write_text(json.dumps(plays))
     return fleet.play("own.yml", *options)
 
 
+def add_host(fleet: Fleet, name: str, script: str, **more: str) -> None:
+    program = fleet.folder / f"become-{name}"
+    program.write_text(script)
+    program.chmod(0o755)
+    variables = {"become": True, "become_exe": str(program), "become_user": "other", **more}
+    fleet.add(name, inventory={f"ansible_{key}": value for key, value in variables.items()})
+
+
 def test_a_password_reaches_both_programs_also_outside_of_the_limit(fleet: Fleet) -> None:
     for name, prompt in PROMPTS.items():
-        program = fleet.folder / f"sudo-{name}"
-        program.write_text(SUDO.format(prompt=prompt))
-        program.chmod(0o755)
-        variables = {"become": True, "become_exe": str(program), "become_user": "other", "become_password": "secret"}
-        fleet.add(name, inventory={f"ansible_{key}": value for key, value in variables.items()})
+        add_host(fleet, name, SUDO.format(prompt=prompt), become_password="secret")
     task = {"ansible.builtin.raw": "true", "delegate_to": "{{ item }}", "loop": list(PROMPTS)}
-    done = play_after_the_check(fleet, task, "--limit", "classic")
+    done = play_like_ours(fleet, task, "--limit", "classic")
     assert done.code == 0 and "changed: [classic -> rust]" in done.text, done.text
 
 
-def test_another_method_stays(fleet: Fleet) -> None:
-    fleet.add("node1")
-    fleet.add("node2", inventory={"ansible_become_method": "su"})
-    task = {"ansible.builtin.debug": {"msg": "{{ inventory_hostname }}={{ ansible_become_method | default('unset') }}"}}
-    done = play_after_the_check(fleet, task, "--become-method", "su")
-    assert "node1=unset" in done.text and "node2=su" in done.text, done.text
-    assert "node2=su" in play_after_the_check(fleet, task).text
+@pytest.mark.parametrize("where", ["option", "inventory", "later play"])
+def test_another_method_stays(fleet: Fleet, where: str) -> None:
+    add_host(fleet, "node1", SU, **({"become_method": "su"} if where == "inventory" else {}))
+    options = ["--become-method", "su"] if where == "option" else []
+    done = play_like_ours(fleet, {"ansible.builtin.raw": "true"}, *options, method="su" if "play" in where else METHOD)
+    assert done.code == 0, done.text
 
 
 def test_the_plugin_has_the_settings_of_ansibles_own() -> None:
@@ -61,16 +68,7 @@ def test_the_plugin_has_the_settings_of_ansibles_own() -> None:
     assert sources(own) == sources(builtin)
 
 
-def test_each_playbook_chooses_the_method_before_it_becomes_root() -> None:
-    def chooses(name: str) -> bool:
-        for play in yaml.safe_load((ROOT / "playbooks" / name).read_text()):
-            imported = play.get("ansible.builtin.import_playbook")
-            if imported and (imported == "choose_sudo.yml" or chooses(imported)):
-                return True
-            if play.get("become"):
-                return False
-        return False
-
-    texts = {path.name: path.read_text() for path in (ROOT / "playbooks").glob("*.yml")}
-    becoming = [name for name, text in texts.items() if "become: true" in text and "import this one" not in text]
-    assert [name for name in becoming if not chooses(name)] == ["demo.yml"]  # only for the lab
+def test_each_play_that_becomes_root_chooses_the_method() -> None:
+    for path in (ROOT / "playbooks").glob("*.yml"):
+        for play in yaml.safe_load(path.read_text()):
+            assert not play.get("become") or play.get("become_method") == METHOD, f"{path.name}: {play['name']}"

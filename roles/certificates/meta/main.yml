@@ -9,7 +9,7 @@ galaxy_info:
     - name: Debian
       versions: [bookworm, trixie]
     - name: Ubuntu
-      versions: [noble]
+      versions: [noble, resolute]
     - name: EL
       versions: ["9"]
 dependencies:

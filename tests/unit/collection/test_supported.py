@@ -45,6 +45,7 @@ def test_the_oldest_python_is_the_one_that_both_packages_require() -> None:
 
 def test_the_roles_name_the_distributions_of_the_table() -> None:
     names = {"bookworm": "Debian 12", "trixie": "Debian 13", "noble": "Ubuntu 24.04", '"9"': "RHEL 9 and derivatives"}
+    names["resolute"] = "Ubuntu 26.04"
     for role in ("preflight", "engine", "agent", "cluster", "node"):
         text = (ROOT / "roles" / role / "meta" / "main.yml").read_text()
         found = re.findall(r"versions: \[(.*)\]", text)
@@ -54,4 +55,4 @@ def test_the_roles_name_the_distributions_of_the_table() -> None:
 
 
 def test_distributions_whose_python_is_too_old_are_not_recommended() -> None:
-    assert usable_distributions() == ["Debian 12", "Debian 13", "Ubuntu 24.04"]
+    assert usable_distributions() == ["Debian 12", "Debian 13", "Ubuntu 24.04", "Ubuntu 26.04"]

@@ -34,6 +34,7 @@ DISTRIBUTIONS = (
         "in containers: engine 28.5 on every change, 26.1 by `make engines`",
     ),
     Distribution("Ubuntu 24.04", "3.12", "`docker.io`", "no"),
+    Distribution("Ubuntu 26.04", "3.14", "`docker.io`", "no"),
     Distribution("RHEL 9 and derivatives", "3.9; `python3.12` is installed", "Docker's repository", "no"),
 )
 

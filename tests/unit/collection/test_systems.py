@@ -152,3 +152,18 @@ def test_with_selinux_env_starts_every_command_of_a_unit(tmp_path: Path, monkeyp
     (tmp_path / "enforce").write_text("1")
     commands = [line.split()[:2] for line in selinux.fitted(unit).splitlines() if line.startswith("Exec")]
     assert commands == [["ExecStart=/usr/bin/env", "/usr/sbin/keepalived"], ["ExecStopPost=-/usr/bin/env", "ip"]]
+
+
+def test_a_host_with_an_agent_is_asked_for_no_further_modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "modules.dep").touch()
+    (tmp_path / "modprobe").symlink_to("/bin/false")
+    run = shell_with(PATH=f"{tmp_path}:/usr/bin:/bin")
+
+    def shell(script: str) -> tuple[int, str]:
+        return run(script.replace("/lib/modules/$kernel", str(tmp_path)))
+
+    monkeypatch.setattr(system_survey, "MODULES", ("no_such_module",))
+    monkeypatch.setattr(system_survey, "AGENT", str(tmp_path / "current"), raising=False)
+    assert system_survey.survey(shell).lacking_modules == ("no_such_module",)
+    (tmp_path / "current").mkdir()
+    assert system_survey.survey(shell).lacking_modules == ()

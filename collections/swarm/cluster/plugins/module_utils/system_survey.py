@@ -14,6 +14,7 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import AGENT
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import upstream
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import PYTHONS
 
@@ -40,8 +41,8 @@ has dockerd && say "program dockerd"
 [ -x /usr/sbin/haproxy ] && say "program haproxy" "$(/usr/sbin/haproxy -v | head -n 1)"
 has restic && say "program restic" "$(restic version)"
 ! has dockerd && has rpm && rpm -q podman-docker >/dev/null && say "program podman-docker"
-# A host that is a container has no list of modules.
-if [ -e "/lib/modules/$kernel/modules.dep" ] && has modprobe; then
+# A host that is a container has no list of modules. One with an agent has shown that its kernel will do.
+if [ -e "/lib/modules/$kernel/modules.dep" ] && has modprobe && [ ! -e "$agent" ]; then
   for module in $modules; do
     [ -d "/sys/module/$module" ] || modprobe --dry-run --quiet "$module" || { say "module $module"; lacks=1; }
   done
@@ -95,7 +96,7 @@ def local_shell(module: Any) -> Shell:
 def survey(shell: Shell, interpreter: str = "") -> System | None:
     """Describe the host, and its Pythons if Ansible's `interpreter` is given. None if the script does not run."""
     pythons = shlex.join([interpreter, *(f"python{version}" for version in PYTHONS), "python3"] if interpreter else [])
-    output = shell(f"{_BEGIN}set -- {pythons}; modules='{' '.join(MODULES)}'; lacks={_SCRIPT}")[1]
+    output = shell(f"{_BEGIN}set -- {pythons}; agent={AGENT}; modules='{' '.join(MODULES)}'; lacks={_SCRIPT}")[1]
     said = {key: value.strip() for key, value in re.findall(r"^survey\|([^|\n]*)\|(.*)$", output, re.MULTILINE)}
     if "complete" not in said:
         return None

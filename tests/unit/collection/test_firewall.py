@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,7 +19,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     firewall_ufw,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import NOTHING, Wishes, merged_hosts
+from ansible_collections.swarm.cluster.plugins.module_utils.netprobe import Prober
 
+ROOT = Path(__file__).resolve().parents[3]
 WISHES = Wishes(["192.0.2.2"], {"tcp": [2377, 7946], "udp": [4789]}, [80, 443], "224.0.0.170")
 Shell = Callable[[str], str]
 
@@ -93,11 +97,30 @@ def test_the_script_adds_its_rules_once_and_leaves_the_operators_as_they_were(sh
     assert shell(f"sh {script} remove; {rules}") == before
 
 
+def test_probes_notice_which_ports_the_filter_for_outgoing_packets_drops(shell: Shell) -> None:
+    shell("ip link set lo up; iptables -A OUTPUT -p tcp --dport 2377 -j DROP")
+    shell("iptables -A OUTPUT -p udp --dport 4789 -j REJECT; iptables -A INPUT -p tcp --dport 7946 -j DROP")
+    program = (
+        f"import json; from {Prober.__module__} import Prober; "
+        "print(json.dumps(Prober('a', dict(a='127.0.0.1', b='127.0.0.2'), ['b'], '7', 1500).check(0.5)['held']))"
+    )
+    held = shell(f'PYTHONPATH={ROOT}/collections {sys.executable} -c "{program}"')
+    assert json.loads(held) == {"b": ["2377/tcp", "4789/udp"]}
+
+
 def test_ufw_loses_only_our_rules_and_keeps_an_equal_one_of_the_operator() -> None:
     ours = f" comment={b'swarm-cluster'.hex()}"
     rules = [("tcp 2377,7946", "192.0.2.2", ""), ("udp 4789", "192.0.2.3", ours), ("udp 4789", "192.0.2.4", "")]
     text = "".join(f"### tuple ### allow {ports} 0.0.0.0/0 any {source} in{note}\n" for ports, source, note in rules)
-    assert firewall_ufw.changes(text, WISHES) == ([("192.0.2.2", "udp", "4789")], [("192.0.2.3", "udp", "4789")])
+    missing, surplus = firewall_ufw.changes(text, WISHES)
+    assert [" ".join(rule.words()) for rule in (*missing, *surplus)] == [
+        "allow proto tcp from 192.0.2.2 port 1:65535 to any port 2377,7946",  # theirs may come after a rule that denies
+        "allow proto udp from 192.0.2.2 to any port 4789",
+        "allow proto udp from 192.0.2.3 to any port 4789",
+    ]
+    text += f"### tuple ### allow tcp 2377,7946 0.0.0.0/0 1:65535 192.0.2.2 in{ours}\n"
+    assert firewall_ufw.changes(text, WISHES) == (missing[1:], surplus)
+    assert firewall_ufw.changes(text, NOTHING) == ([], [*surplus, missing[0]])
 
 
 def test_firewalld_gets_rules_in_the_zones_that_filter() -> None:
@@ -114,7 +137,7 @@ def test_a_host_that_does_not_answer_keeps_its_data_path() -> None:
 
 
 def test_firewalld_keeps_an_equal_rule_of_the_operator_and_ours_are_permanent(monkeypatch: pytest.MonkeyPatch) -> None:
-    theirs = 'rule family="ipv4" source address="192.0.2.2" port port="4789" protocol="udp" accept'
+    theirs = 'rule priority="-32768" family="ipv4" source address="192.0.2.2" port port="4789" protocol="udp" accept'
     permanent: set[str] = set()
     runtime, records = {theirs}, [firewall_firewalld.Rules()]
 

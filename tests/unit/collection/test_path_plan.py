@@ -149,3 +149,26 @@ def test_nat_is_named_from_the_source_that_others_see_and_from_the_address_of_ss
     seen, unreached = judged(reports, [], outside=C)["problems"]
     assert f"c (192.0.2.3) is behind NAT: its packets reach a from {C}" in seen
     assert f"c is behind NAT: you reach it at {C}" in unreached
+
+
+def test_packets_that_never_leave_a_host_are_blamed_on_its_own_firewall() -> None:
+    reports = without("vxlan")
+    reports["a"]["held"] = {"b": [], "c": ["4789/udp", "4790/udp"]}
+    held, providers = judged(reports, [], opening=["a"])["problems"]
+    assert held.startswith("c (192.0.2.3) does not get 4789/udp from a.") and "provider" not in held
+    assert "on a: ufw prepend allow out proto udp to 192.0.2.3 port 4788,4789,4790,7946" in held
+    assert "from b." in providers
+
+
+def test_the_fix_for_ufw_comes_before_a_rule_that_denies() -> None:
+    [own] = judged(without("vxlan"), ["4789/udp"])["problems"]
+    assert "on c: ufw prepend allow proto udp from 192.0.2.2 to any port 4788,4789,4790,7946" in own
+
+
+def test_an_address_that_another_host_has_too_is_not_offered() -> None:
+    reports = without("gossip")
+    reports["a"]["tcp"]["c"]["7946"] = "no answer"
+    reports["c"]["on_link"] = reports["a"]["on_link"] = reports["b"]["on_link"] = {"a": [], "b": [], "c": []}
+    hosts = host("a", "192.0.2.1", "10.88.0.1"), host("b", "192.0.2.2"), host("c", "192.0.2.3", "10.88.0.1", "10.0.0.3")
+    found = path_findings(reports, plan(*hosts), {it["hostname"]: it for it in hosts})
+    assert "another of its addresses (10.0.0.3)" in found["problems"][0]

@@ -21,6 +21,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import run
 Rules = dict[str, list[str]]
 """Rich rules by zone. In the list of ours, the zone has its scope before it, as in "runtime public"."""
 _SCOPES = {"permanent": ["--permanent"], "runtime": []}
+_FIRST = 'priority="-32768"'  # without a priority, the rules that deny come first
 
 
 def is_active() -> bool:
@@ -37,7 +38,7 @@ def zones_of(listing: str) -> dict[str, str]:
 def wanted_rules(zones: dict[str, str], default: str, wishes: Wishes) -> Rules:
     """The rules for the zones that are in use and do not accept everything, as firewalld prints them."""
     rules = [
-        f'rule family="ipv4" source address="{source}" port port="{port}" protocol="{protocol}" accept'
+        f'rule {_FIRST} family="ipv4" source address="{source}" port port="{port}" protocol="{protocol}" accept'
         for source in wishes.sources
         for protocol, ports in wishes.ports.items()
         for port in ports

@@ -13,7 +13,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes impo
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import contents
 
 FOLDER = "/etc/ufw"
-_RULE = re.compile(r"^### tuple ### \w+ (tcp|udp) ([\d,]+) 0\.0\.0\.0/0 any (\S+) in(?: comment=(\w*))?$", re.M)
+_RULE = re.compile(r"^### tuple ### \w+ (tcp|udp) ([\d,]+) 0\.0\.0\.0/0 (\S+) (\S+) in(?: comment=(\w*))?$", re.M)
+_ALL_PORTS = "1:65535"
 
 
 class Rule(NamedTuple):
@@ -22,10 +23,12 @@ class Rule(NamedTuple):
     source: str
     protocol: str
     ports: str
+    source_ports: str = "any"
 
     def words(self) -> list[str]:
         """The rule on ufw's command line."""
-        return ["allow", "proto", self.protocol, "from", self.source, "to", "any", "port", self.ports]
+        sender = [self.source] if self.source_ports == "any" else [self.source, "port", self.source_ports]
+        return ["allow", "proto", self.protocol, "from", *sender, "to", "any", "port", self.ports]
 
 
 def is_active() -> bool:
@@ -36,16 +39,20 @@ def is_active() -> bool:
 def changes(user_rules: str, wishes: Wishes) -> tuple[list[Rule], list[Rule]]:
     """The rules to add and to delete, given the text of user.rules.
 
-    ufw would replace an operator's rule for the same source and ports, so such a rule stays instead of ours.
+    ufw keeps only one of two equal rules, and the operator's may come after one that denies. Ours then names all source
+    ports, which means the same.
     """
-    found = _RULE.findall(user_rules)
-    comments = {Rule(source, protocol, ports): comment for protocol, ports, source, comment in found}
-    wanted = [
+    comments = {
+        Rule(source, protocol, ports, source_ports): comment
+        for protocol, ports, source_ports, source, comment in _RULE.findall(user_rules)
+    }
+    ours = [rule for rule, comment in comments.items() if comment == COMMENT.encode().hex()]
+    plain = [
         Rule(source, protocol, ",".join(map(str, ports)))
         for source in wishes.sources
         for protocol, ports in wishes.ports.items()
     ]
-    ours = [rule for rule, comment in comments.items() if comment == COMMENT.encode().hex()]
+    wanted = [it._replace(source_ports=_ALL_PORTS) if it in comments and it not in ours else it for it in plain]
     return [rule for rule in wanted if rule not in comments], [rule for rule in ours if rule not in wanted]
 
 

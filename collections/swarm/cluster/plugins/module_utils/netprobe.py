@@ -54,6 +54,7 @@ class Prober:
             peer: {"gossip": False, "vxlan": False, "encrypted": False, "mtu": 0, "sources": []} for peer in self.peers
         }
         self.on_link = {peer: [] for peer in self.peers}  # the ports whose probes came as far as the packet filter
+        self.held = {peer: set() for peer in self.targets}  # the ports whose probes this host's own filter drops
         self.tcp = {
             peer: dict.fromkeys(map(str, tcp_ports(peer, managers, ports)), "no answer") for peer in self.targets
         }
@@ -162,7 +163,7 @@ class Prober:
         return {
             "name": self.name, "address": self.address, "data_path": self.data_paths[self.name], "mtu": self.mtu,
             "ports": self.ports, "encrypted": self.encrypted, "heard": self.heard, "on_link": self.on_link,
-            "tcp": self.tcp,
+            "tcp": self.tcp, "held": {peer: sorted(ports) for peer, ports in self.held.items()},
         }  # fmt: skip
 
     def _listener(self, port):
@@ -202,16 +203,29 @@ class Prober:
     def _send(self, sender, data_sender):
         for peer, address in self.peers.items():
             for port, payload in self.probes_for(peer):
-                # A packet that the local interface or filter rejects counts as lost.
-                with contextlib.suppress(OSError):
+                with self._sending(peer, f"{port}/udp"):
                     if port == self.ports["gossip"]:
                         sender.sendto(payload, (address, port))
                     else:
                         data_sender.sendto(payload, (self.data_paths[peer], port))
 
+    @contextlib.contextmanager
+    def _sending(self, peer, port):
+        """A packet that cannot be sent counts as lost. The kernel says EPERM if the packet filter has dropped it."""
+        try:
+            yield
+        except OSError as error:
+            if error.errno == errno.EPERM:
+                self.held[peer] |= {port}
+        else:
+            self.held[peer] -= {port}
+
     def _connect(self, peer):
         """Try the peer's ports until each answers, or the check is over."""
         left = list(self.tcp[peer])
+        for port in left:
+            with self._sending(peer, f"{port}/tcp"):
+                wire.knock(self.address, self.targets[peer], int(port))
         while left and not self.over.is_set():
             for port in list(left):
                 told = self._try(self.targets[peer], int(port))

@@ -10,9 +10,13 @@ from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
 from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import is_behind_nat, is_public
+from ansible_collections.swarm.cluster.plugins.module_utils.firewall_ufw import Rule
+from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import ports_by_protocol
 
 Json = dict[str, Any]
-OWN, ON_THE_WAY, UNKNOWN = "own", "on the way", "unknown"
+Ports = Mapping[str, str]
+"""Ports by protocol, such as 2377,7946 for tcp."""
+AT_SOURCE, OWN, ON_THE_WAY, UNKNOWN = "at the source", "own", "on the way", "unknown"
 
 
 class Gap(NamedTuple):
@@ -28,24 +32,28 @@ def _gaps(reports: Mapping[str, Json], plan: Json, opening: Collection[str]) -> 
     gaps: dict[Gap, list[str]] = {}
     for source, sender in reports.items():
         for target, results in sender["tcp"].items():
+            held = sender.get("held", {}).get(target, ())
             if target in plan["absent"]:
-                places = {UNKNOWN: [f"{port}/tcp" for port, told in results.items() if told != "open"]}
+                lost = [f"{port}/tcp" for port, told in results.items() if told != "open"]
+                places = {UNKNOWN: [port for port in lost if port not in held]}
             elif target in reports and not netcheck.translated(sender, reports[target]):
                 lost = netcheck.blocked_ports(sender, reports[target], plan["managers"])
                 seen = reports[target]["on_link"][source]
                 places = {
                     OWN: [port for port in lost if port in seen and target not in opening],
-                    ON_THE_WAY: [port for port in lost if port not in seen],
+                    ON_THE_WAY: [port for port in lost if port not in seen and port not in held],
                 }
             else:
                 continue
+            places[AT_SOURCE] = [port for port in lost if port in held]
             for place, ports in places.items():
                 if ports:
                     gaps.setdefault(Gap(target, place, tuple(ports)), []).append(source)
     return gaps
 
 
-def _gap_text(gap: Gap, sources: Sequence[str], plan: Json, facts: Mapping[str, Json]) -> str:
+def _gap_text(gap: Gap, sources: Sequence[str], plan: Json, facts: Mapping[str, Json], needed: Ports) -> str:
+    """Commands open all `needed` ports, of which some are not probed."""
     target, ports = gap.target, ", ".join(gap.ports)
     address = plan["absent"].get(target) or plan["addresses"][target]
     senders = dict.fromkeys(plan[kind][source] for source in sources for kind in ("addresses", "data_paths"))
@@ -56,23 +64,40 @@ def _gap_text(gap: Gap, sources: Sequence[str], plan: Json, facts: Mapping[str, 
             f"{target} is outside of this run, so its firewall was not opened.",
             f"fix: include {target} in the run, or allow {rule} on it and in your provider's firewall",
         ]
+    elif gap.place == AT_SOURCE:
+        receivers = list(dict.fromkeys([address, plan["data_paths"].get(target, address)]))
+        lines += [
+            f"The packets do not leave {', '.join(sources)}: the firewall there drops outgoing packets.",
+            f"fix: on {', '.join(sources)}, allow outgoing {ports} to {', '.join(receivers)}",
+        ]
+        lines += [
+            f"on {source}: ufw prepend allow out proto {protocol} to {receiver} port {numbers}"
+            for source in sources
+            if "ufw" in facts[source]["filters"]
+            for receiver in receivers
+            for protocol, numbers in needed.items()
+        ]
     elif gap.place == OWN:
         filters = " and ".join(name for name in facts[target]["filters"] if name != "earlier")
         lines += [
             f"The packets reach {target}, but its own firewall{filters and f' ({filters})'} drops them or the answers.",
             f"fix: on {target}, allow {rule}",
         ]
+        if "ufw" in facts[target]["filters"]:
+            rules = [Rule(sender, protocol, numbers) for sender in senders for protocol, numbers in needed.items()]
+            lines += [f"on {target}: ufw prepend {' '.join(it.words())}" for it in rules]
     else:
         lines += [
             f"The packets do not reach {target}: a firewall on the way drops them, or no route leads there.",
             f"fix: in your provider's firewall or security group, allow {rule} to {target}; check outgoing rules too",
         ]
-        lines += _about_address(gap, sources, plan, facts[target])
+        lines += _about_address(gap, sources, plan, facts)
     return "\n    ".join(lines)
 
 
-def _about_address(gap: Gap, sources: Sequence[str], plan: Json, own: Json) -> list[str]:
+def _about_address(gap: Gap, sources: Sequence[str], plan: Json, facts: Mapping[str, Json]) -> list[str]:
     """If no kind of packet arrives, the address may be the cause."""
+    own = facts[gap.target]
     address, outside = plan["addresses"][gap.target], plan["outside_addresses"].get(gap.target, "")
     if {port.partition("/")[2] for port in gap.ports} != {"tcp", "udp"}:
         return []
@@ -83,7 +108,8 @@ def _about_address(gap: Gap, sources: Sequence[str], plan: Json, own: Json) -> l
             "A cluster does not work through NAT. All hosts must share a private network or a VPN"
             + ("." if may_share else ", so no firewall rule is enough here."),
         ]
-    others = [it for it in own["addresses"].values() if it != address]
+    taken = {it for name, other in facts.items() if name != gap.target for it in other["addresses"].values()}
+    others = [it for it in own["addresses"].values() if it != address and it not in taken]
     if others and not own["membership"]:
         return [f"To use another of its addresses ({', '.join(others)}), set its swarm_cluster_address."]
     return []
@@ -109,9 +135,12 @@ def path_findings(
     accepted: Collection[str] = (),
 ) -> Json:
     """Return `problems`, which keep the hosts from joining, and `warnings`. Checks in `accepted` only warn."""
+    ports = next((report["ports"] for report in reports.values() if "ports" in report), netcheck.PORTS)
+    needed = {protocol: ",".join(map(str, numbers)) for protocol, numbers in ports_by_protocol(ports).items()}
+    gaps = _gaps(reports, plan, opening)
     texts = {
         "nat": list(_translations(reports)),
-        "paths": [_gap_text(gap, sources, plan, facts) for gap, sources in _gaps(reports, plan, opening).items()],
+        "paths": [_gap_text(gap, sources, plan, facts, needed) for gap, sources in gaps.items()],
     }
     problems = [text for check, found in texts.items() if check not in accepted for text in found]
     warnings = [text for check, found in texts.items() if check in accepted for text in found]

@@ -76,3 +76,17 @@ def ends(packet: bytes) -> tuple[str, str, str]:
     port = int.from_bytes(packet[start + 2 : start + 4], "big")
     protocol = "tcp" if packet[9] == socket.IPPROTO_TCP else "udp"
     return socket.inet_ntoa(packet[12:16]), socket.inet_ntoa(packet[16:20]), f"{port}/{protocol}"
+
+
+def knock(source: str, destination: str, port: int) -> None:
+    """Send the first segment of a connection. Unlike connect, this raises PermissionError if the filter drops it."""
+    with (
+        socket.socket(socket.AF_INET, socket.SOCK_STREAM) as holder,
+        socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP) as raw,
+    ):
+        holder.bind((source, 0))  # keeps others from the source port
+        raw.bind((source, 0))
+        start = struct.pack("!HHIIBBH", holder.getsockname()[1], port, 1, 0, 5 << 4, _SYN, 1024)
+        covered = socket.inet_aton(source) + socket.inet_aton(destination) + struct.pack("!HH", raw.proto, 20) + start
+        checksum = -int.from_bytes(covered, "big") % 0xFFFF  # the one's complement sum of its 16-bit words
+        raw.sendto(start + struct.pack("!HH", checksum, 0), socket.MSG_DONTWAIT, (destination, 0))

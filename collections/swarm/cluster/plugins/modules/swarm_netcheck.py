@@ -145,6 +145,12 @@ report:
       returned: always
       sample: {node2: [7946/tcp, 4789/udp]}
       version_added: 0.7.0
+    held:
+      description: For each other host, the ports whose probes this host's own packet filter did not let out.
+      type: dict
+      returned: always
+      sample: {node2: [7946/udp]}
+      version_added: 0.7.0
     arrived:
       description: Source and destination of the probes that arrived. It replaces the other results.
       type: list

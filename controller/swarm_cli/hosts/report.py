@@ -69,6 +69,7 @@ class Report:
         elif kind == "runner_on_failed" and not data.get("ignore_errors"):
             hosts = self._failures.setdefault((data["task"], _reason(data["res"])), [])
             hosts += [] if data["task_action"].endswith(_ABOUT_OTHERS) else [data["host"]]
+            self._warn(_warnings(data["host"], data["res"]))
         elif kind == "runner_on_unreachable":
             for item in data["res"].get("results") or [data["res"]]:  # a loop over hosts, or one host
                 if item.get("unreachable"):
@@ -83,7 +84,7 @@ class Report:
             self._changed.append(host)
         if module == "swarm_node" and "node" in result:
             self.drained = result["node"]["hostname"] if result["node"].get("availability") == "drain" else ""
-        notes = [f"{host and f'{host}: '}{_warning(warning)}" for warning in result.get("warnings") or ()]
+        notes = _warnings(host, result)
         if module == "set_fact":
             self.facts.setdefault(host, {}).update(result.get("ansible_facts", {}))
         elif module == "swarm_info":
@@ -91,6 +92,9 @@ class Report:
             self.services = result.get("services", [])
         elif module == "debug" and self._task != "Show the cluster":
             notes += result["msg"] if isinstance(result["msg"], list) else [result["msg"]]
+        self._warn(notes)
+
+    def _warn(self, notes: list[str]) -> None:
         if notes:
             self._pulse.clear()
             self._output.warn(map(_in_own_terms, notes))
@@ -123,8 +127,14 @@ class Report:
 def _reason(result: Result) -> str:
     if failed := [item for item in result.get("results") or () if item.get("failed")]:
         return _reason(failed[0])
-    parts = (str(result.get(key) or "").strip() for key in ("msg", "stderr", "module_stderr", "censored"))
+    parts = [str(result.get(key) or "").strip() for key in ("msg", "stderr", "module_stderr", "censored")]
+    if isinstance(result.get("cmd"), str) and result.get("rc"):  # a module's own command
+        parts.append(f"`{result['cmd']}` failed with code {result['rc']}")
     return "\n".join(filter(None, parts)).replace("\r", "")
+
+
+def _warnings(host: str, result: Result) -> list[str]:
+    return [f"{host and f'{host}: '}{_warning(warning)}" for warning in result.get("warnings") or ()]
 
 
 def _warning(warning: Any) -> str:

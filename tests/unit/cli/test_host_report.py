@@ -30,3 +30,15 @@ def test_without_a_terminal_a_long_task_is_named_every_ten_seconds_with_the_host
         report.tick()
     out.seek(0)
     assert out.read().splitlines() == ["   7s  Install the engine (two) ...", "  14s  Install the engine (two) ..."]
+
+
+def test_a_failed_step_keeps_its_command_and_its_warnings() -> None:
+    errors = io.TextIOWrapper(io.BytesIO(), "utf-8")
+    output = Output(io.StringIO(), errors)
+    report = Report(output, io.StringIO(), Pulse(output))
+    result = {"msg": "Error executing command.", "cmd": "ufw allow 80/tcp", "rc": 2, "warnings": ["ssh is missing"]}
+    data = {"host": "one", "task": "Run the agent", "task_action": "swarm.cluster.swarm_agent", "res": result}
+    report.take({"event": "runner_on_failed", "event_data": data})
+    assert report.failure(2, set()).endswith("Error executing command.\n`ufw allow 80/tcp` failed with code 2")
+    errors.seek(0)
+    assert "one: ssh is missing" in errors.read()

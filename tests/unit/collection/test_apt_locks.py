@@ -6,6 +6,7 @@ import fcntl
 import os
 import shutil
 import subprocess
+import sys
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import data_tools, packages
@@ -118,3 +119,15 @@ def test_check_mode_announces_only_tools_that_the_index_has(bare):
 def test_a_host_with_all_tools_runs_no_command(module):
     module.after_command = lambda: pytest.fail("a command ran")
     assert data_tools.ensure(module, list(data_tools.TOOLS)) == []
+
+
+def test_preflight_notices_a_lock_of_another_program(tmp_path, monkeypatch):
+    path = tmp_path / "lock-frontend"
+    monkeypatch.setattr(packages, "LOCK_FILES", [str(path)])
+    assert packages.lock_warning() == ""
+    hold = f"import fcntl; file = open('{path}', 'w'); fcntl.lockf(file, fcntl.LOCK_EX); print(flush=True); input()"
+    with subprocess.Popen([sys.executable, "-c", hold], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        assert "holds a lock of apt" in packages.lock_warning()
+        holder.communicate(b"\n")
+    assert packages.lock_warning() == ""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import importlib
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -167,3 +169,13 @@ def test_a_host_with_an_agent_is_asked_for_no_further_modules(tmp_path: Path, mo
     assert system_survey.survey(shell).lacking_modules == ("no_such_module",)
     (tmp_path / "current").mkdir()
     assert system_survey.survey(shell).lacking_modules == ()
+
+
+@pytest.mark.parametrize("name", ["agent", "engine", "firewall", "netcheck", "reboot"])
+def test_modules_find_the_programs_of_root_if_sudo_keeps_the_users_path(name: str, monkeypatch) -> None:
+    program = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.swarm_{name}")
+    monkeypatch.setenv("PATH", "/usr/bin")
+    monkeypatch.setattr(program, "AnsibleModule", lambda **options: sys.exit())
+    with pytest.raises(SystemExit):
+        program.main()
+    assert "/usr/sbin" in os.get_exec_path()

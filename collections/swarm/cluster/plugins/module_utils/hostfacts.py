@@ -36,6 +36,11 @@ MAX_ROUTES = 4096
 LISTENING = {"tcp": "0A", "udp": "07"}
 
 
+def complete_path() -> None:
+    """Let this process find root's programs. A sudo without secure_path keeps the PATH of the user."""
+    os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", "/sbin", "/usr/local/sbin"])
+
+
 def run(command):
     """(code, output) of a command, (127, "") when it does not exist or hangs."""
     try:
@@ -217,8 +222,7 @@ def package_manager():
 def gather(ports, controller_time, client_class):
     """All facts of this host, apart from the address choice."""
     told = time.time()  # read the clock first, because the rest is slow
-    paths = os.environ.get("PATH", "") + ":/usr/sbin:/sbin:/usr/local/sbin"
-    os.environ["PATH"] = paths
+    complete_path()
     release = dict(
         line.split("=", 1) for line in contents("/etc/os-release").splitlines() if "=" in line and line[0] != "#"
     )
@@ -248,7 +252,7 @@ def gather(ports, controller_time, client_class):
         "addresses": addresses(),
         "default_route_address": default_route_address(),
         "listening": listening(ports),
-        "engine_path": shutil.which("dockerd", path=paths) or "",
+        "engine_path": shutil.which("dockerd") or "",
         **engine_facts(client_class),
         **other_software(),
         "agent": os.path.exists(AGENT),

@@ -10,6 +10,7 @@ starts with the given version is chosen.
 
 from __future__ import annotations
 
+import os
 import re
 import time
 
@@ -26,6 +27,7 @@ PROGRAMS = {
 }
 LOCK_SECONDS = 300  # cloud-init and apt-daily hold apt's locks for minutes on a first boot
 LOCK_PAUSE = 2
+LOCK_FILES = ("/var/lib/dpkg/lock-frontend", "/var/lib/apt/lists/lock")
 _LOCKED = "Could not get lock"
 _ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
 
@@ -54,6 +56,18 @@ def dnf_versions(output, name):
 def choose(available, wanted):
     """Return the newest available version that matches `wanted`, or ""."""
     return next((version for version in available if matches(version, wanted)), "")
+
+
+def lock_warning() -> str:
+    """Why an installation would wait now; "" if it would not. A module cannot say so while it waits."""
+    for path in filter(os.path.exists, LOCK_FILES):
+        try:
+            with open(path, "rb") as file:
+                os.lockf(file.fileno(), os.F_TEST, 0)
+        except OSError as error:
+            if error.filename is None:  # the test failed, not the opening
+                return "Another program holds a lock of apt, so the steps that install packages will wait for it."
+    return ""
 
 
 def _last_lines(text):

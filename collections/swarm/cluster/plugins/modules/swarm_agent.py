@@ -227,6 +227,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Hom
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 
@@ -497,6 +498,7 @@ def companions(module):
 
 
 def main():
+    complete_path()
     module = AnsibleModule(
         argument_spec={
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},

@@ -102,7 +102,11 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import ENGINE_SOCKET, needed_commands
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
+    ENGINE_SOCKET,
+    complete_path,
+    needed_commands,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import PROGRAMS, Packages, engine_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
@@ -183,6 +187,7 @@ def runs_another(module):
 
 
 def main():
+    complete_path()
     module = AnsibleModule(
         argument_spec={
             "version": {"type": "str"},

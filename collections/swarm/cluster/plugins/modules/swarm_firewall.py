@@ -85,12 +85,12 @@ actions:
 """
 
 import ipaddress
-import os
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import firewall_hosts, router_firewall, router_vrrp
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes, ports_by_protocol
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 
 
@@ -110,6 +110,7 @@ def read_wishes(asked: dict[str, Any]) -> Wishes:
 
 
 def main() -> None:
+    complete_path()
     module = AnsibleModule(
         argument_spec={
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
@@ -123,7 +124,6 @@ def main() -> None:
         mutually_exclusive=[("keep_only", it) for it in ("hosts", "purge", "ports", "router", "router_address")],
         supports_check_mode=True,
     )
-    os.environ["PATH"] = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     asked = module.params
     try:
         wishes = read_wishes(asked)

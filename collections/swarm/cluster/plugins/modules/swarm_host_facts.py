@@ -163,6 +163,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     engineconfig,
     host_paths,
     hostfacts,
+    packages,
     preflight,
     router_address,
     router_host,
@@ -237,7 +238,8 @@ def main():
     facts["findings"] += findings
     lost_python = agent_python.problem(os.path.join(module.params["agent_home"], "current"))
     facts["agent_stranded"] = bool(lost_python) and not Unit(module, "swarm-agent.service").state()["active"]
-    for warning in filter(None, [lost_python, *needs.warnings, *preflight.software_warnings(facts)]):
+    locked = "" if facts["agent"] else packages.lock_warning()
+    for warning in filter(None, [lost_python, locked, *needs.warnings, *preflight.software_warnings(facts)]):
         module.warn(f"{facts['hostname']}: {warning}")
     module.exit_json(changed=False, ansible_facts={"swarm_host": facts})
 

@@ -160,11 +160,10 @@ report:
       version_added: 0.7.0
 """
 
-import os
-
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import background, netprobe
 from ansible_collections.swarm.cluster.plugins.module_utils.address_survey import Survey
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 
 # Seconds for which probes in the background wait for the other hosts to start theirs.
@@ -211,6 +210,7 @@ def carry_out(asked):
 
 
 def main():
+    complete_path()
     module = AnsibleModule(
         argument_spec={
             "name": {"type": "str", "required": True},
@@ -231,7 +231,6 @@ def main():
     if asked["name"] not in asked["peers"]:
         module.fail_json(msg=f"peers has no {asked['name']}, only {', '.join(sorted(asked['peers'])) or 'nobody'}")
     address = asked["peers"][asked["name"]]
-    os.environ["PATH"] = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     try:
         report = carry_out(asked)
     except LookupError as error:

@@ -105,6 +105,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     Client,
     ClientError,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 
 
@@ -152,6 +153,7 @@ def identify(client: Client) -> dict[str, str]:
 
 
 def main() -> None:
+    complete_path()
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,

@@ -13,6 +13,7 @@ Result = dict[str, Any]
 
 _SOME_UNREACHABLE = 4  # Ansible's exit code, also for a file that it cannot read
 _ENDS = ("runner_on_ok", "runner_on_failed", "runner_on_skipped", "runner_on_unreachable")
+_ON_THIS_MACHINE = ("debug", "set_fact")
 _SHOWN = 5  # hosts in a line of progress
 _ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready")  # the host that runs these modules is not the one concerned
 # The playbooks' advice, in this command's terms.
@@ -39,7 +40,7 @@ class Report:
         self.facts: dict[str, Result] = {}
         self.nodes: list[Result] = []
         self.services: list[Result] = []
-        self._task = ""
+        self._task = self._action = ""
         self._busy: set[str] = set()  # the hosts that have begun the task and not ended it
         self._is_complete = False
         self._changed: list[str] = []
@@ -62,7 +63,7 @@ class Report:
             self._is_complete = True
         elif kind == "playbook_on_task_start":
             self.end_task()
-            self._task = data["task"]
+            self._task, self._action = data["task"], data.get("task_action", "").rpartition(".")[2]
             self.tick()
         elif kind == "runner_on_ok":
             self._succeeded(data["host"], data["task_action"].rpartition(".")[2], data.get("res", {}))
@@ -102,7 +103,9 @@ class Report:
     def tick(self) -> None:
         """Show the running task."""
         hosts = ", ".join(sorted(self._busy)) if len(self._busy) <= _SHOWN else f"{len(self._busy)} hosts"
-        self._pulse.busy(f"{self._task or 'Start Ansible'}{hosts and f' ({hosts})'}")
+        hosts = "" if self._action in _ON_THIS_MACHINE else hosts
+        task = "Look for things to report" if self._action == "debug" else self._task  # its name reads like a warning
+        self._pulse.busy(f"{task or 'Start Ansible'}{hosts and f' ({hosts})'}")
 
     def end_task(self) -> None:
         """Print the task if it has changed a host."""
@@ -110,7 +113,7 @@ class Report:
         if self._changed:
             hosts = ", ".join(sorted(filter(None, self._changed)))
             self._pulse.done(f"{self._task} ({hosts})" if hosts else self._task)
-        self._task, self._changed, self._busy = "", [], set()
+        self._task, self._action, self._changed, self._busy = "", "", [], set()
 
     def failure(self, code: int, down: set[str]) -> str:
         """Return why the playbook failed, or "". It may do without the hosts that are known to be `down`."""

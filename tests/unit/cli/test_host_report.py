@@ -2,6 +2,7 @@
 
 import io
 
+import pytest
 from swarm_cli.hosts.pulse import Pulse
 from swarm_cli.hosts.report import Report
 from swarm_cli.output import Output
@@ -42,3 +43,17 @@ def test_a_failed_step_keeps_its_command_and_its_warnings() -> None:
     assert report.failure(2, set()).endswith("Error executing command.\n`ufw allow 80/tcp` failed with code 2")
     errors.seek(0)
     assert "one: ssh is missing" in errors.read()
+
+
+@pytest.mark.parametrize(("action", "shown"), [("debug", "Look for things to report"), ("set_fact", "Warn")])
+def test_a_task_that_runs_on_this_machine_names_no_host_and_is_no_warning(action: str, shown: str) -> None:
+    out, now = io.TextIOWrapper(io.BytesIO(), "utf-8"), 0.0
+    output = Output(out, io.StringIO())
+    report = Report(output, io.StringIO(), Pulse(output, lambda: now))
+    data = {"task": "Warn", "task_action": f"ansible.builtin.{action}", "host": "new-server-1"}
+    for kind in ("playbook_on_task_start", "runner_on_start"):
+        report.take({"event": kind, "event_data": data})
+    now = 7
+    report.tick()
+    out.seek(0)
+    assert out.read() == f"   7s  {shown} ...\n"

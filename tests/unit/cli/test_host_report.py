@@ -3,6 +3,7 @@
 import io
 
 import pytest
+
 from swarm_cli.hosts.pulse import Pulse
 from swarm_cli.hosts.report import Report
 from swarm_cli.output import Output

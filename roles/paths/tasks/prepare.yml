@@ -13,7 +13,15 @@
   when:
     - swarm_firewall | bool
     - ansible_facts['swarm_host']['filters'] | length > 0
+  ignore_errors: "{{ paths_plan.new | length == 0 }}"  # members have come this far without our rules
   register: paths_opened
+
+- name: Warn about a firewall that refuses the rules
+  ansible.builtin.debug:
+    msg: >-
+      The firewall of {{ inventory_hostname }} may lack the cluster's rules.
+      {{ paths_opened.stderr | default('') or paths_opened.msg | default('') }}
+  when: paths_opened is failed
 
 - name: Test the paths of new hosts
   ansible.builtin.include_tasks: check.yml

@@ -179,5 +179,7 @@ class ActionModule(ActionBase):
             calls.write(json.dumps(call, default=str) + "\n")
         if host["dead"]:
             raise AnsibleConnectionFailure(f"{name}: No route to host")
+        if module in host.get("failing", ()):
+            return {"failed": True, "msg": f"{module} has failed"}
         answer = ANSWERS.get(module, lambda *_: {})
         return {"changed": False, **answer(name, host, self._task.args)}

@@ -15,12 +15,13 @@ def test_a_closed_port_stops_the_run_before_anything_is_installed(fleet: Fleet) 
     assert fleet.calls("swarm_engine") == fleet.calls("swarm_cluster") == []
 
 
-def test_members_get_no_probes_and_the_variable_keeps_a_firewall_as_it_is(fleet: Fleet) -> None:
-    fleet.add("node1", member=True, facts=UFW, lost=["vxlan"])
+def test_members_pass_without_probes_or_rules_and_the_variable_keeps_a_firewall_as_it_is(fleet: Fleet) -> None:
+    fleet.add("node1", member=True, facts=UFW, lost=["vxlan"], failing=["swarm_firewall"])
     fleet.add("node2", "workers", member=True, facts=UFW, inventory={"swarm_firewall": False})
     done = fleet.play("site.yml", "--tags", "paths")
     assert done.code == 0 and fleet.calls("swarm_netcheck") == [], done.text
     assert [call["host"] for call in fleet.calls("swarm_firewall")] == ["node1"]
+    assert "The firewall of node1 may lack the cluster's rules" in done.text
 
 
 def test_the_firewalls_follow_an_added_and_a_removed_host_while_another_is_dead(fleet: Fleet) -> None:

@@ -27,6 +27,7 @@ from swarm_agent.store.tx import Tx
 
 from .context import Context
 from .message import Response, json_response
+from .running_owner import refuse_second_writer
 
 _RANDOM = random.SystemRandom()
 
@@ -85,14 +86,23 @@ async def refresh(context: Context) -> Response:
 
 async def restore(context: Context) -> Response:
     request = context.request.json(VolumeRestoreRequest)
-    started = await context.store.update(lambda tx: restores.start(tx, find_volume(tx, context.term), request, _RANDOM))
-    return json_response(started)
+
+    def start(tx: Tx) -> Started:
+        volume = find_volume(tx, context.term)
+        if not request.to:
+            refuse_second_writer(context, tx, volume.name)
+        return restores.start(tx, volume, request, _RANDOM)
+
+    return json_response(await context.store.update(start))
 
 
 async def recovery(context: Context) -> Response:
     view = await context.store.read()
     target = context.request.query.get("node", "")
-    return json_response(restores.recovery(view, context.term, target, time.time_ns()))
+    plan = restores.recovery(view, context.term, target, time.time_ns())
+    for entry in plan:
+        refuse_second_writer(context, view, entry.volume)
+    return json_response(plan)
 
 
 async def plan_state(context: Context) -> Response:

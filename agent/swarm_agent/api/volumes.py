@@ -10,11 +10,13 @@ from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.volumes import commands, listing, unmanaged
 from swarm_agent.manager.volumes.records import find_volume
 from swarm_agent.model.volume_api import AdoptRequest, MoveRequest, VolumeInfo
+from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import View
 
 from .context import Context
 from .message import EMPTY, Response, json_response
 from .objects import RNG
+from .running_owner import refuse_second_writer
 
 
 async def list_volumes(context: Context) -> Response:
@@ -49,8 +51,12 @@ async def cancel_move(context: Context) -> Response:
 
 async def adopt(context: Context) -> Response:
     request = context.request.json(AdoptRequest)
-    info = await context.store.update(lambda tx: listing.describe(tx, commands.adopt(tx, context.term, request, RNG)))
-    return json_response(info)
+
+    def write(tx: Tx) -> VolumeInfo:
+        refuse_second_writer(context, tx, context.term)
+        return listing.describe(tx, commands.adopt(tx, context.term, request, RNG))
+
+    return json_response(await context.store.update(write))
 
 
 async def remove(context: Context) -> Response:

@@ -28,6 +28,7 @@ from swarm_agent.manager.predicates import (
     is_live,
     is_running,
     mode_of,
+    node_is_lost,
     occupies_node,
 )
 from swarm_agent.model.depends_on import STACK
@@ -224,6 +225,8 @@ def _lost(view: Reader, service: Service, coming: Sequence[Task]) -> str:
     before = [task for task in view.find(Task, service_id=service.id) if task.slot in slots and not is_live(task)]
     last = max(before, key=age_order, default=None)
     host = host_name(view, last.node_id) if last is not None else "a host"
+    if last is not None and not node_is_lost(view.get(Node, last.node_id)):
+        return f"{host} counted as lost for a time, so its tasks start again"
     return f"{host} was lost, and its tasks start on other hosts"
 
 

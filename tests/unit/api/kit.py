@@ -58,10 +58,14 @@ class Manager:
     gossip_port: int = 7946
     needed: set[str] = field(default_factory=set)  # managers without which there is no quorum
     authorities: set[str] = field(default_factory=set)  # URLs of external CAs that answer
+    heard: set[str] = field(default_factory=set)  # nodes that are alive in gossip
     history: History = field(init=False)
 
     def __post_init__(self) -> None:
         self.history = History(self.store)
+
+    def liveness(self, node_id: str) -> bool:
+        return node_id in self.heard
 
     def can_remove(self, node_id: str) -> bool:
         return node_id not in self.needed

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.explain import ClusterFacts, explain
+from swarm_agent.manager.orchestrator.tasks import Cause
 from swarm_agent.model.checks import STALLED_AFTER
 from swarm_agent.model.objects import Fault, Node, NodeStatus, Service
 from swarm_agent.model.states import TaskState
@@ -83,3 +84,13 @@ async def test_a_host_that_runs_without_a_link_to_the_leader_is_not_called_down(
     assert text == "host1 and host2 have no link to each other" and "host2 runs, but counts as down" in reason
     await world.put(leader)  # the verdict ends with the peer
     assert [text for text, _ in problems_after(world, 0)] == ["the host is down"]
+
+
+async def test_tasks_of_a_host_that_is_back_are_not_said_to_start_elsewhere():
+    world = await World().start()
+    await world.put(
+        world.task("t2", 2, "n2", desired_state=TaskState.SHUTDOWN),
+        world.task("t3", 2, "n2", TaskState.PREPARING, cause=Cause.NODE_LOST),
+    )
+    reason = "host2 counted as lost for a time, so its tasks start again"
+    assert problems_after(world, 0) == [("1 task does not run", reason)]

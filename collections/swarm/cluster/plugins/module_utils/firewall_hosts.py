@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     firewall_chains,
     firewall_firewalld,
     firewall_keeper,
+    firewall_order,
     firewall_ufw,
     hostfacts,
 )
@@ -94,6 +95,8 @@ def _ensure(module: Any, record: _Record, known: dict[str, str], wishes: Wishes)
     places = {"iptables": in_iptables, "nftables": [list(chain) for chain in chains]}
     record.update(hosts=known, wishes=wishes._asdict(), **places)
     actions = firewall_ufw.ensure(module, wishes) + record.ensure_firewalld(wishes)
+    if firewall_firewalld.is_active():
+        actions += firewall_order.present(module)
     if in_iptables or chains:
         actions += firewall_keeper.present(module, firewall_keeper.script(wishes, in_iptables, chains))
     return actions
@@ -105,6 +108,7 @@ def absent(module: Any) -> list[str]:
         return firewall_ufw.ensure(module, NOTHING) + firewall_keeper.absent(module)
     record = _Record(module)
     actions = firewall_ufw.ensure(module, NOTHING) + record.ensure_firewalld(NOTHING) + firewall_keeper.absent(module)
+    actions += firewall_order.absent(module)
     if record.values.get("firewalld"):  # it does not run, so a later run needs the list
         return actions
     if not module.check_mode:

@@ -64,6 +64,7 @@ ROWS = (
     ("roles/preflight/* U/preflight.py U/hostfacts.py U/supported.py", "preflight"),
     ("U/system_* P/action/swarm_host_facts.py", "preflight system_updates"),
     ("P/become/* P/lookup/* U/needrestart.py", "system_updates"),
+    ("roles/paths/* U/firewall_* U/router_firewall.py U/packages.py roles/lab/files/bare-image/*", "bare_hosts"),
     ("U/agent_python.py A/node/checks/python.py playbooks/upgrade.yml playbooks/tasks/await_*", "system_updates"),
     ("roles/engine/* P/modules/swarm_engine.py U/engineconfig.py", "kept_containers engine_upgrade"),
     ("roles/agent/* P/modules/swarm_agent.py U/agent* U/router_*", "site repairs router_and_volumes"),

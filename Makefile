@@ -171,6 +171,10 @@ sanity: $(VENV)/.made ## ansible-test's sanity and unit tests of the collection
 test-kernel: $(VENV)/.made ## the data plane on Debian's kernel, with IPVS and WireGuard, in one virtual machine
 	$(BIN)/python -m tests.support.on_kernel $(KERNEL_TESTS)
 
+test-arm: export LAB_NAME = arm
+test-arm: $(VENV)/.made ## an emulated arm64 host in a cluster with x86-64 hosts
+	$(PYTEST) tests/arm/mixed_cluster.py; code=$$?; tests/lab/lab down; exit $$code
+
 test-vm: $(VENV)/.made ## three managers on virtual machines, one of which loses its power
 	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --scenario-name default
 

@@ -17,7 +17,7 @@ from tests.support.checked_out import git
 PARTS = {
     "test": ["test"],
     **{f"share-{number}": ["test-share", f"SHARE={number}"] for number in NUMBERS},
-    **{target: [target] for target in ("test-pythons", "test-oldest", "test-kernel", "molecule")},
+    **{target: [target] for target in ("test-pythons", "test-oldest", "test-kernel", "test-arm", "molecule")},
 }
 """Each part with its arguments for make."""
 

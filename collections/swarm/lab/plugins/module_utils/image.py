@@ -16,7 +16,7 @@ from typing import Any
 
 from .command import run
 from .engine import docker, docker_attempt
-from .releases import BARE, OFFERED, RELEASES, SUITES, Release
+from .releases import ARM, BARE, ENGINES, OFFERED, RELEASES, SUITES, Release
 from .state import Home
 
 REPOSITORY = "swarmlab/host"
@@ -79,7 +79,7 @@ class Recipe:
 # Parameters of the modules that build images. The doc fragment `recipe` describes them.
 RECIPE_SPEC: dict[str, dict[str, object]] = {
     "source": {"type": "path", "required": True},
-    "engine": {"type": "str", "choices": [*RELEASES]},
+    "engine": {"type": "str", "choices": [*ENGINES, BARE]},
     "suite": {"type": "str", "choices": [*SUITES]},
     "mirrors": {"type": "list", "elements": "str", "default": []},
 }
@@ -142,6 +142,7 @@ def mmdebstrap(recipe: Recipe, form: str, target: Path) -> Sequence[str]:
         '--aptopt=APT::Install-Recommends "false"',
         # The package lists of sid expire after a week. An outdated mirror is good enough for a lab.
         *(['--aptopt=Acquire::Check-Valid-Until "false"'] if recipe.engine == BARE else []),
+        *(["--architectures=arm64", "--skip=check/qemu"] if recipe.engine == ARM else []),
         *(f"--dpkgopt={option}" for option in _LEAVE_OUT),
         *([f"--setup-hook={setup}"] if setup.exists() else []),
         *(f"--setup-hook={command}" for command in newer),

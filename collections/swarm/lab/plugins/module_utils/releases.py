@@ -35,6 +35,8 @@ SUITES = {release.suite: engine for engine, release in ENGINES.items() if not re
 """The engine that each Debian release packages."""
 BARE = "bare"
 """Takes the place of an engine's version for hosts that have none. They run Debian sid, and can install its engine."""
-RELEASES = {**ENGINES, BARE: Release("sid")}
+ARM = "arm64"
+"""Takes that place for the emulated arm64 host, which has the engine of its Debian release."""
+RELEASES = {**ENGINES, BARE: Release("sid"), ARM: Release("trixie", ("docker-cli",))}
 OFFERED = "/usr/share/lab/packages"
 """Folder on hosts with an old engine. It holds an apt repository with the packages of the newest engine."""

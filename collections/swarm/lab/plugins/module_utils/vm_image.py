@@ -17,6 +17,7 @@ import shutil
 import signal
 import subprocess
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -70,11 +71,11 @@ def image_of(cache: Path, recipe: Recipe) -> VmImage:
     return VmImage(cache / f"vm-{recipe.fingerprint}")
 
 
-def ensure(cache: Path, recipe: Recipe) -> bool:
+def ensure(cache: Path, recipe: Recipe, emulator: Sequence[str] = ()) -> bool:
     """Build the image if it is missing. Returns whether it was built.
 
     A build takes a minute or two and replaces older images with the same engine. Raises LabError if this machine cannot
-    build it.
+    build it. `emulator` is a command that runs the build of an image for another processor.
     """
     wanted = image_of(cache, recipe)
     if wanted.present:
@@ -90,7 +91,8 @@ def ensure(cache: Path, recipe: Recipe) -> bool:
     tree, partial = scratch / "tree", VmImage(scratch / "image")
     partial.directory.mkdir(parents=True)
     try:
-        run(mmdebstrap(recipe, "directory", tree), timeout=BUILD_SECONDS)
+        patience = EMULATION.patience if emulator else 1
+        run([*emulator, *mmdebstrap(recipe, "directory", tree)], timeout=BUILD_SECONDS * patience)
         for pattern, target in (("vmlinuz-*", partial.kernel), ("initrd.img-*", partial.initrd)):
             [source] = (tree / "boot").glob(pattern)
             shutil.move(source, target)

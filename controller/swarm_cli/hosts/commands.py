@@ -60,12 +60,19 @@ def _add_reboot(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("names", nargs="*", metavar="HOST", help="its name or its address in the inventory")
     parser.add_argument("--all", dest="every", action="store_true", help="reboot all hosts of the inventory")
     parser.add_argument("--if-needed", action="store_true", help="skip the hosts whose updates need no reboot")
-    accept = f"accept this cost of a host's absence: {', '.join(COSTS)}"
-    parser.add_argument("--accept", action="append", choices=COSTS, metavar="COST", help=accept)
+    accept = f"accept these costs of a host's absence, with commas between them: {', '.join(COSTS)}"
+    parser.add_argument("--accept", action="extend", type=_costs, metavar="COST", help=accept)
     parser.add_argument("--ignore-service", action="append", metavar="NAME", help="go on even if it lacks tasks")
     parser.add_argument("--dry-run", action="store_true", help="show the costs, and change nothing")
     add_drop_writes(parser)
     parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="the limit of each wait (default: 600)")
+
+
+def _costs(text: str) -> list[str]:
+    costs = text.split(",")
+    if unknown := [cost for cost in costs if cost not in COSTS]:
+        raise argparse.ArgumentTypeError(f"{unknown[0]!r} is none of {', '.join(COSTS)}")
+    return costs
 
 
 def _add_cluster_verbs(verbs: Commands) -> None:

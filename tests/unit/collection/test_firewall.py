@@ -88,13 +88,60 @@ def test_the_script_adds_its_rules_once_and_leaves_the_operators_as_they_were(sh
     assert shell("iptables -S INPUT").splitlines()[1:3] == ["-A INPUT -j SWARM-NAMES", "-A INPUT -j swarm-hosts"]
     own = shell("iptables -S swarm-hosts")
     assert "-s 192.0.2.2/32 -p tcp -m multiport --dports 2377,7946 -j ACCEPT" in own
+    own = shell("iptables -S swarm-public")
     assert "--dport 80 " in own and "443" not in own
     own = shell("nft list chain inet own swarm_input")
     assert "ip saddr 192.0.2.2 udp dport 4789 accept" in own and 'iifname "swseal" accept' in own
+    own = shell("nft list chain inet own swarm_public_input")
     assert "tcp dport 443 " in own and "dport 80 " not in own
     assert "jump swarm_forward" in added
 
     assert shell(f"sh {script} remove; {rules}") == before
+
+
+BAN_IN_IPTABLES = "iptables -N bans; iptables -A INPUT -j bans; iptables -A bans -s 127.0.0.9 -p tcp --dport 80 -j DROP"
+BAN_IN_NFT = "ip saddr 127.0.0.9 tcp dport { 80, 443 } drop"
+ANSWERS = "ct state established accept"
+VISIT = """
+import socket
+with socket.create_server(("127.0.0.1", 80)):
+    for source in ("127.0.0.8", "127.0.0.9"):
+        with socket.socket() as visitor:
+            visitor.settimeout(0.3)
+            visitor.bind((source, 0))
+            print(visitor.connect_ex(("127.0.0.1", 80)) == 0)
+"""
+
+
+@pytest.mark.parametrize(
+    ("rules", "later"),
+    [
+        (f"{BAN_IN_IPTABLES}; iptables -A INPUT -m comment --comment 'the rest' -j REJECT", ":"),
+        (f"{BAN_IN_IPTABLES}; iptables -N last; iptables -A last -j DROP; iptables -A INPUT -i lo -j last", ":"),
+        (f"{BAN_IN_IPTABLES}; iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset; iptables -P INPUT DROP", ":"),
+        (table(ANSWERS, BAN_IN_NFT, "pkttype host limit rate 5/second counter reject", "drop"), ":"),
+        (table(ANSWERS, BAN_IN_NFT, "ip protocol tcp reject with tcp reset", "drop"), ":"),
+        (table(ANSWERS, BAN_IN_NFT, "iifname vmap { lo : jump last }", "drop", more="chain last {\nreject\n}"), ":"),
+        ("iptables -P INPUT DROP", BAN_IN_IPTABLES),
+        (table(ANSWERS, BAN_IN_NFT, 'counter log prefix "no" reject with icmpx type admin-prohibited'), ":"),
+        (table(ANSWERS, BAN_IN_NFT, 'iifname "lo" jump last', more="chain last {\nreject\n}"), ":"),
+        (table(ANSWERS, base="input priority 0; policy drop"), f"nft add rule inet own in '{BAN_IN_NFT}'"),
+    ],
+)
+def test_a_router_admits_all_but_those_whom_the_operator_bans(
+    shell: Shell, tmp_path: Path, rules: str, later: str
+) -> None:
+    shell("ip link set lo up; iptables -A INPUT -m state --state ESTABLISHED -j ACCEPT")
+    shell(rules)
+    script, chains = tmp_path / "firewall.sh", firewall_chains.find_nft_chains(True)
+    script.write_text(firewall_keeper.script(WISHES, not chains, chains))
+    shell(f"sh {script} add; {later}; sh {script} add")
+    assert shell(f"{sys.executable} -c '{VISIT}'").split() == ["True", "False"]
+    assert firewall_keeper.script(WISHES, not chains, chains) == script.read_text()
+
+    shell("nft add rule inet own in tcp dport 80 accept" if chains else "iptables -I INPUT -p tcp --dport 80 -j ACCEPT")
+    narrowed = firewall_keeper.script(WISHES, not chains, chains)
+    assert firewall_keeper.withdrawn_ports(WISHES.public, script.read_text(), narrowed) == [80]
 
 
 def test_probes_notice_which_ports_the_filter_for_outgoing_packets_drops(shell: Shell) -> None:

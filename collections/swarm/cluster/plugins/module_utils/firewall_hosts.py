@@ -98,7 +98,13 @@ def _ensure(module: Any, record: _Record, known: dict[str, str], wishes: Wishes)
     if firewall_firewalld.is_active():
         actions += firewall_order.present(module)
     if in_iptables or chains:
-        actions += firewall_keeper.present(module, firewall_keeper.script(wishes, in_iptables, chains))
+        script = firewall_keeper.script(wishes, in_iptables, chains)
+        before = hostfacts.contents(firewall_keeper.SCRIPT_FILE)
+        for port in firewall_keeper.withdrawn_ports(wishes.public, before, script):
+            module.warn(
+                f"Your firewall now has a rule for {port}/tcp, so ours is removed. Yours must admit the visitors."
+            )
+        actions += firewall_keeper.present(module, script)
     return actions
 
 

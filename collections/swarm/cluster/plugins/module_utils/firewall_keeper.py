@@ -3,9 +3,11 @@
 # SPDX-License-Identifier: GPL-3.0-or-later
 """The cluster's rules in a plain iptables or nftables rule set.
 
-Each chain that turns packets away gets one jump to a chain of ours, which only accepts. The operator's files stay as
-they are, so each boot and each reload of them loses our rules. A small service puts them back. It is a shell script,
-because it must work while the agent or the host's Python does not.
+Each chain that turns packets away gets two jumps to chains of ours, which only accept. The first is for the cluster's
+own traffic. The second is for the public, and comes as late as it can, so that the operator's bans hold.
+
+The operator's files stay as they are, so each boot and each reload of them loses our rules. A small service puts them
+back. It is a shell script, because it must work while the agent or the host's Python does not.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ SERVICE = "swarm-firewall.service"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 SCRIPT_FILE = "/etc/swarm-agent/firewall.sh"
 IPTABLES_CHAIN = "swarm-hosts"  # the agent removes all chains SWARM-* that it does not know
+IPTABLES_PUBLIC_CHAIN = "swarm-public"
 _VRRP = 112
 
 _UNIT = f"""\
@@ -48,10 +51,21 @@ WantedBy=multi-user.target
 _SCRIPT = r"""# Managed by the Ansible module swarm_firewall. Usage: sh firewall.sh add|remove|keep
 PATH=$PATH:/usr/sbin:/sbin
 
-# Arguments: our chain, its rules.
+# With a pattern, the jump goes before the first rule that matches, or else last. Without one, it goes first.
+# Arguments: our chain, its rules, the pattern.
 show_iptables() { iptables -w 5 -S INPUT; iptables -w 5 -S "$1"; }
 add_iptables() {
     printf '*filter\n:%s - [0:0]\n%s\nCOMMIT\n' "$1" "$2" | iptables-restore -w 5 --noflush || return
+    if [ "$3" ]; then
+        listed=$(iptables -w 5 -S INPUT) || return
+        theirs=$(printf '%s\n' "$listed" | sed "1d; /^-A INPUT -j $1\$/d")
+        number=$(printf '%s\n' "$theirs" | grep -nP -m 1 -e "$3" | cut -d : -f 1)
+        jump="-A INPUT -j $1"
+        [ "$number" ] && jump="-I INPUT $number -j $1"
+        old=$(printf '%s\n' "$listed" | sed -n "s/^-A INPUT -j $1\$/-D INPUT -j $1/p")
+        printf '*filter\n%s\n%s\nCOMMIT\n' "$old" "$jump" | iptables-restore -w 5 --noflush
+        return
+    fi
     iptables -w 5 -C INPUT -j "$1" 2>/dev/null && return
     # The agent keeps its own jumps first.
     iptables -w 5 -I INPUT "$(iptables -w 5 -S INPUT | sed '1!{/-j SWARM-/!Q}' | wc -l)" -j "$1"
@@ -62,12 +76,21 @@ remove_iptables() {
     iptables -w 5 -X "$1"
 }
 
-# Arguments: family, table, the operator's chain, our chain, its rules.
+# Arguments: family, table, the operator's chain, our chain, its rules, the pattern.
 show_nft() { nft -s list chain "$1" "$2" "$3"; nft -s list chain "$1" "$2" "$4"; }
 add_nft() {
-    theirs=$(nft list chain "$1" "$2" "$3" 2>/dev/null) || return 0
-    case $theirs in *"jump $4"*) jump= ;; *) jump="insert rule $1 $2 $3 jump $4" ;; esac
-    printf '%s\n' "add chain $1 $2 $4" "flush chain $1 $2 $4" "$5" "$jump" | nft -f -
+    theirs=$(nft -a list chain "$1" "$2" "$3" 2>/dev/null) || return 0
+    old=$(printf '%s\n' "$theirs" | sed -n "s/.*jump $4 # handle /delete rule $1 $2 $3 handle /p")
+    if [ "$6" ]; then
+        handle=$(printf '%s\n' "$theirs" | grep -P -m 1 -e "$6" | sed 's/.* //')
+        jump="add rule $1 $2 $3 jump $4"
+        [ "$handle" ] && jump="insert rule $1 $2 $3 position $handle jump $4"
+    elif [ "$old" ]; then
+        old= jump=
+    else
+        jump="insert rule $1 $2 $3 jump $4"
+    fi
+    printf '%s\n' "add chain $1 $2 $4" "flush chain $1 $2 $4" "$5" "$old" "$jump" | nft -f -
 }
 remove_nft() {
     for handle in $(nft -a list chain "$1" "$2" "$3" 2>/dev/null | sed -n "s/.*jump $4 # handle //p"); do
@@ -101,10 +124,6 @@ esac
 """
 
 
-def _nft_chain(hook: str) -> str:
-    return f"swarm_{hook}"
-
-
 def _unnamed(ports: Sequence[int], named: str) -> list[int]:
     """A port that has a rule is the operator's: that rule may admit only a load balancer."""
     return [port for port in ports if not lists_port(port, named)]
@@ -114,46 +133,63 @@ def _listed(values: Sequence[object]) -> str:
     return ",".join(map(str, values))
 
 
-def iptables_place(wishes: Wishes, named: str) -> list[str]:
-    """The script's call for iptables. The agent's own chains admit the traffic of containers."""
-    matches = [
+def _iptables_places(wishes: Wishes) -> list[list[str]]:
+    """The script's calls for iptables. The agent's own chains admit the traffic of containers."""
+    own = [
         f"-s {source} -p {protocol} -m multiport --dports {_listed(ports)}"
         for source in wishes.sources
         for protocol, ports in wishes.ports.items()
     ]
-    matches += [f"-p tcp --dport {port}" for port in _unnamed(wishes.public, named)]
-    matches += [f"-d {wishes.vrrp} -p {_VRRP}"] if wishes.vrrp else []
-    return ["iptables", IPTABLES_CHAIN, "\n".join(f"-A {IPTABLES_CHAIN} {match} -j ACCEPT" for match in matches)]
+    own += [f"-d {wishes.vrrp} -p {_VRRP}"] if wishes.vrrp else []
+    listing = firewall_chains.iptables_listing()
+    public = [
+        f"-p tcp --dport {it}" for it in _unnamed(wishes.public, firewall_chains.iptables_ports(listing, "swarm-"))
+    ]
+
+    def place(name: str, matches: Sequence[str], before: str) -> list[str]:
+        return ["iptables", name, "\n".join(f"-A {name} {match} -j ACCEPT" for match in matches), before]
+
+    closing = firewall_chains.iptables_closing_rule(listing)
+    return [place(IPTABLES_CHAIN, own, ""), place(IPTABLES_PUBLIC_CHAIN, public, closing)]
 
 
-def nft_place(chain: NftChain, wishes: Wishes, named: str) -> list[str]:
-    """The script's call for a chain of nftables. The agent's chains are in other tables, and still filter."""
+def _nft_places(chain: NftChain, wishes: Wishes) -> list[list[str]]:
+    """The script's calls for a chain of nftables. The agent's chains are in other tables, and still filter."""
     if chain.hook == "forward":
-        matches = [f'{way} "{link}"' for link in ("swb-*", "swmesh") for way in ("iifname", "oifname")]
+        own, public = ([f'{way} "{link}"' for link in ("swb-*", "swmesh")] for way in ("iifname", "oifname"))
     else:
-        matches = [
+        own = [
             f"ip saddr {{ {_listed(wishes.sources)} }} {protocol} dport {{ {_listed(ports)} }}"
             for protocol, ports in wishes.ports.items()
             if wishes.sources
         ]
-        matches += ['iifname "swseal"', 'iifname "swmesh"']
-        matches += [f'iifname "swb-*" {protocol} dport {DNS_PORT}' for protocol in ("tcp", "udp")]
-        matches.append("ct mark & 0xff00c000 == { 0x4000, 0x8000 }")  # IPVS takes VIPs and published ports here
-        matches += [f"tcp dport {port}" for port in _unnamed(wishes.public, named)]
-        matches += [f"ip daddr {wishes.vrrp} ip protocol {_VRRP}"] if wishes.vrrp else []
-    own = _nft_chain(chain.hook)
-    rules = "\n".join(f"add rule {chain.family} {chain.table} {own} {match} accept" for match in matches)
-    return ["nft", chain.family, chain.table, chain.name, own, rules]
+        own += ['iifname "swseal"', 'iifname "swmesh"']
+        own += [f'iifname "swb-*" {protocol} dport {DNS_PORT}' for protocol in ("tcp", "udp")]
+        balanced = "ct mark & 0xff00c000 == { 0x4000, 0x8000 }"  # IPVS takes VIPs and published ports here
+        own.append(f'iifname "swb-*" {balanced}')
+        own += [f"ip daddr {wishes.vrrp} ip protocol {_VRRP}"] if wishes.vrrp else []
+        named = firewall_chains.nft_ports(chain, "swarm_public_input")
+        public = [balanced, *(f"tcp dport {port}" for port in _unnamed(wishes.public, named))]
+
+    def place(name: str, matches: Sequence[str], before: str) -> list[str]:
+        rules = "\n".join(f"add rule {chain.family} {chain.table} {name} {match} accept" for match in matches)
+        return ["nft", chain.family, chain.table, chain.name, name, rules, before]
+
+    closing = firewall_chains.nft_closing_rule(chain)
+    return [place(f"swarm_{chain.hook}", own, ""), place(f"swarm_public_{chain.hook}", public, closing)]
 
 
 def script(wishes: Wishes, in_iptables: bool, chains: Sequence[NftChain]) -> str:
-    """The script for this host. It reads which ports the operator's rules name."""
-    places = [nft_place(it, wishes, firewall_chains.nft_ports(it, _nft_chain("input"))) for it in chains]
-    if in_iptables:
-        named = firewall_chains.iptables_ports(firewall_chains.iptables_listing(), IPTABLES_CHAIN)
-        places.append(iptables_place(wishes, named))
+    """The script for this host. It reads the operator's rules."""
+    places = [place for chain in chains for place in _nft_places(chain, wishes)]
+    places += _iptables_places(wishes) if in_iptables else []
     calls = [f'    "$1_{kind}" {shlex.join(arguments)} || status=1' for kind, *arguments in places]
     return _SCRIPT.replace("@PLACES@", "\n".join(calls))
+
+
+def withdrawn_ports(ports: Sequence[int], before: str, after: str) -> list[int]:
+    """Those of the ports that fewer of our rules admit in the new script than in the old one."""
+    return [port for port in ports if before.count(f"dport {port} ") > after.count(f"dport {port} ")]
 
 
 def present(module: Any, text: str) -> list[str]:

@@ -66,7 +66,7 @@ def look(address):
 
         link = page.locator(".problems li", has_text="have no link")
         expect(link.get_by_role("link")).to_have_text(["host3", "host4"])
-        expect(page.locator(".problems code").last).to_have_text("systemctl restart docker")
+        expect(page.locator(".problems code").last).to_have_text("systemctl restart containerd docker")
         expect(page.locator(".map h3:has(.dot.bad) a")).to_have_text(["host3", "host4"])
         expect(page.locator(".map h3", has_text="host5")).to_contain_text("needs a reboot")
 

@@ -59,7 +59,7 @@ MEANINGS = {
     ENGINE: Meaning(
         "the engine of {host} does not answer",
         "{host} gets no new tasks, and its tasks without data are replaced on other hosts. "
-        "On {host}, read `journalctl -u docker -u containerd`, and run `systemctl restart docker`",
+        "On {host}, read `journalctl -u docker -u containerd`, and run `systemctl restart containerd docker`",
         Effect.REPLACE,
     ),
     STORAGE: Meaning(

@@ -126,7 +126,7 @@ def test_the_gate_reports_unhealthy_services(found: dict[str, Any], text: str) -
 
 def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A fake systemctl answers like systemd and records its arguments."""
-    from ansible_collections.swarm.cluster.plugins.module_utils import agent_units
+    from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, needrestart
 
     program = tmp_path / "bin" / "systemctl"
     program.parent.mkdir()
@@ -136,11 +136,14 @@ def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: 
     )
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
-    for name in ("UNIT_FILE", "SOCKET_FILE", "DROP_IN_FILE", "NEEDRESTART_FILE"):
+    for name in ("UNIT_FILE", "SOCKET_FILE", "DROP_IN_FILE"):
         path = tmp_path / name if name in ("UNIT_FILE", "SOCKET_FILE") else tmp_path / f"{name}.d" / "file"
         path.parent.mkdir(exist_ok=True)
         path.write_text("[Unit]")
         monkeypatch.setattr(agent_units, name, str(path))
+    (tmp_path / "needrestart.d").mkdir()
+    (tmp_path / "needrestart.d" / "file").touch()
+    monkeypatch.setattr(needrestart, "FILES", {str(tmp_path / "needrestart.d" / "file"): ("", 0o644)})
     (tmp_path / "docker.sock").touch()
     (tmp_path / "home" / "v1").mkdir(parents=True)
     (tmp_path / "home" / "current").symlink_to("v1")

@@ -137,7 +137,8 @@ def _reason(result: Result) -> str:
 
 
 def _warnings(host: str, result: Result) -> list[str]:
-    return [f"{host and f'{host}: '}{_warning(warning)}" for warning in result.get("warnings") or ()]
+    prefix = host and f"{host}: "  # some modules name their host themselves
+    return [prefix + _warning(warning).removeprefix(prefix) for warning in result.get("warnings") or ()]
 
 
 def _warning(warning: Any) -> str:

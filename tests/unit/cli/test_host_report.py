@@ -38,12 +38,17 @@ def test_a_failed_step_keeps_its_command_and_its_warnings() -> None:
     errors = io.TextIOWrapper(io.BytesIO(), "utf-8")
     output = Output(io.StringIO(), errors)
     report = Report(output, io.StringIO(), Pulse(output))
-    result = {"msg": "Error executing command.", "cmd": "ufw allow 80/tcp", "rc": 2, "warnings": ["ssh is missing"]}
+    result = {
+        "msg": "Error executing command.",
+        "cmd": "ufw allow 80/tcp",
+        "rc": 2,
+    }
+    result["warnings"] = ["ssh is missing", "one: it names itself"]
     data = {"host": "one", "task": "Run the agent", "task_action": "swarm.cluster.swarm_agent", "res": result}
     report.take({"event": "runner_on_failed", "event_data": data})
     assert report.failure(2, set()).endswith("Error executing command.\n`ufw allow 80/tcp` failed with code 2")
     errors.seek(0)
-    assert "one: ssh is missing" in errors.read()
+    assert errors.read().splitlines() == ["warning: one: ssh is missing", "warning: one: it names itself"]
 
 
 @pytest.mark.parametrize(("action", "shown"), [("debug", "Look for things to report"), ("set_fact", "Warn")])

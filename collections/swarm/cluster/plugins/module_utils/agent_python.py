@@ -31,7 +31,7 @@ exit {code}
 def _cause(version: str) -> str:
     return (
         f"The agent cannot start: its Python {version} is gone from this host, as after an upgrade of the "
-        "distribution. To install the agent for the present Python, run `swarm upgrade` or the playbook upgrade.yml."
+        "distribution. `swarm upgrade` and the playbook upgrade.yml install the agent for the present Python."
     )
 
 

@@ -12,7 +12,15 @@ from swarm_agent.manager.loss import absence
 from swarm_agent.model.errors import FailedPrecondition
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.objects import Node
-from swarm_agent.model.specs import Global, Placement, ReplicatedJob, ServiceMode, UpdateConfig
+from swarm_agent.model.specs import (
+    EndpointSpec,
+    Global,
+    Placement,
+    PortConfig,
+    ReplicatedJob,
+    ServiceMode,
+    UpdateConfig,
+)
 from swarm_agent.model.states import TaskState
 
 from .virtual_time import clock
@@ -182,6 +190,18 @@ def test_nothing_pauses_while_a_moved_task_fails_to_start():
         await world.wait(60)
         assert world.running("db") == world.running("web") == [host.name]
         assert "web" in ask(world, host).remaining and 2 <= len(tried) <= 7
+
+    simulate(scenario)
+
+
+def test_a_host_port_that_moves_gets_a_warning():
+    async def scenario(world):
+        ports = EndpointSpec(
+            ports=[PortConfig(protocol="tcp", target_port=80, published_port=8099, publish_mode="host")]
+        )
+        host = await world.start("web", label="", endpoint_spec=ports)
+        [warning] = [one.text for one in ask(world, host).findings if one.severity == "warning"]
+        assert warning.startswith("web moves to another host with its port 8099/tcp")
 
     simulate(scenario)
 

@@ -37,6 +37,7 @@ def reboot(
     It stops before a reboot that would cost more than you accept:
 
       volume   a service pauses, because its data is on the host
+      data     a service loses what it has in an anonymous volume
       service  a service has no task for a while
       router   a name does not answer
       manager  the only manager is away

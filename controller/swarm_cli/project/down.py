@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import re
 from collections.abc import Iterator
 from functools import partial
 
 from ansible_collections.swarm.cluster.plugins.module_utils import history
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment import writes
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.anonymous_volumes import anonymous_folders
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.checking import refusals_of
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.kept_folders import cleaned
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.standing import plan_down
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
 
 from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
@@ -73,13 +71,6 @@ def _losses(stack: Stack, services: list[Json]) -> Iterator[str]:
     """A task's anonymous volumes go with it. `swarm deploy` avoids most of them, but `docker stack deploy` does not."""
     running = {it["ServiceID"]: it for it in stack.tasks(services) if it["Status"]["State"] == "running"}
     for service in (it for it in services if it["ID"] in running):
-        task = running[service["ID"]]
-        scratch = {it.strip().rstrip("/") for it in labels_of(service).get("swarm.volumes.scratch", "").split(",")}
-        named = {cleaned(it["Target"]) for it in writes.mounts_of(task["Spec"]) if it.get("Source")}  # or content
         with contextlib.suppress(ApiError):  # its host is down
-            for mount in stack.client.get(f"/containers/{task['ID']}/json").get("Mounts") or ():
-                is_anonymous = (
-                    re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")) and mount["Destination"] not in named
-                )
-                if is_anonymous and mount.get("RW", True) and scratch.isdisjoint({"all", mount["Destination"]}):
-                    yield f"{mount['Destination']} of {stack.short(service)} is in no named volume, and would be lost"
+            for folder in anonymous_folders(stack.client, service, running[service["ID"]]):
+                yield f"{folder} of {stack.short(service)} is in no named volume, and would be lost"

@@ -265,8 +265,8 @@ swarm_variables:
     default: false
   swarm_reboot_accept:
     description: >-
-      The costs of a host's absence that C(reboot.yml) accepts, out of C(volume), C(service), C(router), C(manager) and
-      C(quorum).
+      The costs of a host's absence that C(reboot.yml) accepts, out of C(volume), C(data), C(service), C(router),
+      C(manager) and C(quorum).
     type: list
     elements: str
     default: []

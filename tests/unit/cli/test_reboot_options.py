@@ -14,5 +14,5 @@ def test_costs_are_accepted_with_commas_and_one_by_one():
 
 def test_an_unknown_cost_is_named(capsys):
     with pytest.raises(SystemExit):
-        parser("host").parse_args(["host", "reboot", "--all", "--accept", "service,data"])
-    assert "'data' is none of volume, service" in capsys.readouterr().err
+        parser("host").parse_args(["host", "reboot", "--all", "--accept", "service,disk"])
+    assert "'disk' is none of volume, data, service" in capsys.readouterr().err

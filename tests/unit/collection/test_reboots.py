@@ -7,7 +7,8 @@ import pytest
 from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.filter.reboots import reboot_notes, reboot_turns
 from ansible_collections.swarm.cluster.plugins.module_utils import reboot
-from ansible_collections.swarm.cluster.plugins.module_utils.absence import LABEL, reboot_text, refusal
+from ansible_collections.swarm.cluster.plugins.module_utils.absence import LABEL, lost_folders, reboot_text, refusal
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
 
 def node(name, role="worker", **fields):
@@ -75,3 +76,44 @@ def test_connections_of_the_router_are_found_in_the_kernels_table():
         as_router = table.replace(f":{server.getsockname()[1]:04X} ", ":01BB ")
     assert reboot.has_connections(as_router, "127.0.0.77")
     assert not reboot.has_connections(table, "127.0.0.77")
+
+
+class Cluster:
+    """Answers for one running task, whose image has the VOLUME /data."""
+
+    def __init__(self, labels=None, mode="Replicated", engine_error=None):
+        self.spec, self.engine_error = {"Name": "db", "Labels": labels, "Mode": {mode: {}}}, engine_error
+
+    def get(self, path, **query):
+        if path == "/containers/t/json" and self.engine_error:
+            raise self.engine_error
+        named = {"Mounts": [{"Type": "volume", "Source": "b" * 64, "Target": "/named/"}]}
+        mounts = [{"Name": "a" * 64, "Destination": "/data"}, {"Name": "b" * 64, "Destination": "/named"}]
+        return {
+            "/services": [{"ID": "s", "Spec": self.spec}],
+            "/tasks": [{"ID": "t", "ServiceID": "s", "Status": {"State": "running"}, "Spec": {"ContainerSpec": named}}],
+            "/containers/t/json": {"Mounts": mounts},
+        }[path]
+
+
+def test_an_anonymous_volume_is_a_cost_of_its_own():
+    findings = list(lost_folders(Cluster(), "n"))
+    assert "db loses what it has in /data," in refusal("a", findings, ["volume"])
+    assert refusal("a", findings, ["data"]) == ""
+
+
+@pytest.mark.parametrize(
+    "cluster",
+    [
+        Cluster({"swarm.volumes.scratch": "/run, /data/"}),
+        Cluster({"swarm.volumes": "local"}),
+        Cluster(mode="ReplicatedJob"),
+    ],
+)
+def test_data_that_need_not_last_costs_nothing(cluster):
+    assert not list(lost_folders(cluster, "n"))
+
+
+def test_a_silent_engine_does_not_prevent_its_reboot():
+    [finding] = lost_folders(Cluster(engine_error=ClientError("timed out")), "n")
+    assert finding["Severity"] == "warning" and "timed out" in finding["Text"]

@@ -10,6 +10,7 @@ from swarm_agent.manager.orchestrator import evacuation
 from swarm_agent.manager.predicates import is_running, mode_of, node_is_lost
 from swarm_agent.manager.routes.floating import floating_addresses
 from swarm_agent.manager.scheduler import mobility
+from swarm_agent.manager.scheduler.node_set import host_ports
 from swarm_agent.model.checks import meaning_of, shows_peer_runs, worded
 from swarm_agent.model.losses import BAD, OK, SEVERITIES, WARNING, LossFinding
 from swarm_agent.model.objects import Node, Service, Stored, Task
@@ -28,7 +29,7 @@ def predict(objects: Sequence[Stored], addresses: Mapping[str, Collection[str]],
     run = rehearse_reboot(copy_of(objects), node, now)
     found = [*_of_managers(run), *_of_names(run, addresses)]
     for service in mobility.services_on(run.before, node.id):
-        found += _of_service(run, service)
+        found += (*_of_service(run, service), *_of_host_ports(run, service))
     held = (one.address for one in floating_addresses(run.before) if run.host in one.holders and one.standby)
     paths = _broken_paths(run.before)
     return Absence(
@@ -98,6 +99,18 @@ def _of_service(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
         yield LossFinding("service", name, WARNING, text)
     else:
         yield LossFinding("service", name, OK, f"{name}: {counted(moved, 'task moves', 'tasks move')} first")
+
+
+def _of_host_ports(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
+    """Such a port answers only on its task's host, and a task that has moved may not return."""
+    moving = [
+        task for task in evacuation.tasks_on(run.before, service, run.node.id) if mobility.may_move(service, task)
+    ]
+    ports = sorted({f"{port}/{protocol}" for task in moving for protocol, port in host_ports(task)})
+    if ports and any(map(is_running, run.replacements.get(service.id, ()))):
+        name = service.spec.name
+        text = f"{name} moves to another host with its port {listed(ports)}, which may not answer at {run.host} again"
+        yield LossFinding("service", name, WARNING, text, "give it a constraint")
 
 
 def _of_data(run: Rehearsal, service: Service, tasks: Sequence[Task], kept: int) -> LossFinding:

@@ -9,12 +9,14 @@ The node's label is the only record of a reboot that has begun, so any machine c
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.anonymous_volumes import anonymous_folders
 from ansible_collections.swarm.cluster.plugins.module_utils.health import problems, short_by_drains
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import (
     ROUTER_LABEL,
@@ -27,7 +29,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.volumes import manag
 Json = dict[str, Any]
 
 LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
-COSTS = ("volume", "service", "router", "manager", "quorum")
+COSTS = ("volume", "data", "service", "router", "manager", "quorum")
 LEVEL = 5
 SETTLE = 30  # the most seconds to wait for a healthy cluster before a reboot
 POLL = 0.5  # seconds
@@ -59,6 +61,28 @@ def refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
     kinds = ",".join(kind for kind in COSTS if kind in {*accepted, *(one["Kind"] for one in costs)})
     advice = f"To accept that, add -e swarm_reboot_accept={kinds}"
     return "\n".join([f"A reboot of {host} would cost more than you have accepted:", *lines, advice])
+
+
+def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
+    """A finding for each service with anonymous volumes on the node. Its next task gets empty ones, on any host."""
+    tasks = client.get("/tasks", filters={"node": {node_id: True}})
+    running = {task.get("ServiceID"): task for task in tasks if task["Status"]["State"] == "running"}
+    for service in client.get("/services") if running else ():
+        is_job = any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or ())
+        if service["ID"] not in running or is_job or labels_of(service).get("swarm.volumes") == "local":
+            continue
+        try:
+            folders = anonymous_folders(client, service, running[service["ID"]])
+        except ClientError as error:
+            if isinstance(error, ApiError) and error.status == 404:  # the task has just ended
+                continue
+            text = f"the data in anonymous volumes is lost, and the host cannot tell whether it has any: {error}"
+            yield {"Kind": "data", "Severity": "warning", "Text": text, "Remedy": ""}
+            return
+        if folders:
+            text = f"{service['Spec']['Name']} loses what it has in {', '.join(folders)}, which is in no named volume"
+            remedy = "copy the data to a named volume. If it need not last, label the service swarm.volumes.scratch=all"
+            yield {"Kind": "data", "Severity": "bad", "Text": text, "Remedy": remedy}
 
 
 def _outranks(node: Json) -> bool:
@@ -109,6 +133,7 @@ class Absence:
 
     def _afford(self, accepted: Collection[str]) -> Json:
         answer = self.ask()
+        answer["Findings"] += lost_folders(self._client, self._id)
         if text := refusal(self.host, answer["Findings"], accepted):
             raise ClientError(text)
         return answer

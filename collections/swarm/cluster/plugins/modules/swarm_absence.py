@@ -40,7 +40,7 @@ options:
       - The costs that the absence may have.
     type: list
     elements: str
-    choices: [volume, service, router, manager, quorum]
+    choices: [volume, data, service, router, manager, quorum]
     default: []
   boot:
     description:

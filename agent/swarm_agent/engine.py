@@ -25,6 +25,8 @@ T = TypeVar("T")
 ANSWER_SECONDS = 60.0
 """The timeout for requests that the engine answers from memory. After it, a frozen engine counts as unreachable."""
 
+IS_IT_RUNNING = "Is its docker daemon running?"
+
 Connect = Callable[[], Awaitable[socket.socket]]
 """Opens a connection to an engine. Raises ClusterError if the engine is unreachable."""
 
@@ -166,7 +168,7 @@ def gone(engine: str, error: BaseException) -> EngineGone:
     """The error for an engine that cannot be reached. `engine`: the path of its socket, or a name."""
     where = f"unix://{engine}" if engine.startswith("/") else engine
     reason = getattr(error, "strerror", None) or reason_of(error)
-    return EngineGone(f"cannot reach the engine at {where}: {reason}. Is its docker daemon running?")
+    return EngineGone(f"cannot reach the engine at {where}: {reason}. {IS_IT_RUNNING}")
 
 
 async def connect(path: str) -> socket.socket:

@@ -8,7 +8,7 @@ from typing import Any
 from rich.console import Console
 
 from swarm_agent.model.levels import V0_7
-from swarm_agent.model.words import counted
+from swarm_agent.model.words import counted, headed
 
 from .client import Agent, CommandError, NoAnswer
 
@@ -52,8 +52,7 @@ def show_problems(found: ProblemList, console: Console) -> None:
     """Print each problem with its reason."""
     lines = []
     for problem in found.problems:
-        parts = ERROR if _is_error(problem) else WARNING, problem["name"], problem["text"]
-        lines.append(": ".join(filter(None, parts)))
+        lines.append(f"{ERROR if _is_error(problem) else WARNING}: {headed(problem['name'], problem['text'])}")
         lines += [f"  {problem['reason']}"] if problem["reason"] else []
     if found.unknown:
         lines.append(f"the cluster's problems are unknown: {found.unknown}")

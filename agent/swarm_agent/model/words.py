@@ -39,3 +39,8 @@ def listed(names: Sequence[str], most: int = 3) -> str:
     """Names in a sentence: "a and b", "a, b, c and 2 more"."""
     parts = [*names[:most], f"{len(names) - most} more"] if len(names) > most else names
     return " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
+
+
+def headed(name: str, text: str) -> str:
+    """`NAME: TEXT`, or only the text if it begins with the name."""
+    return text if not name or text.startswith(f"{name} ") else f"{name}: {text}"

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.model.notifications import Alert
-from swarm_agent.model.words import counted
+from swarm_agent.model.words import counted, headed
 
 MAX_NAMES = 5  # of alerts that read alike
 
@@ -42,7 +42,7 @@ def write(cluster: str, alerts: Iterable[Alert]) -> Letter:
     more = f" (and {len(others)} more)" if others else ""
     if standing := len(ordered) - len(new) - len(ended):
         parts.append(f"{counted(standing, 'earlier problem is', 'earlier problems are')} open; see `swarm status`.")
-    title = f"[{cluster}] {'' if new else 'Ended: '}{first.name}: {first.text}{more}"
+    title = f"[{cluster}] {'' if new else 'Ended: '}{headed(first.name, first.text)}{more}"
     kind = "success" if not new else "failure" if first.severity == "bad" else "warning"
     return Letter(_line(title), "\n\n".join(parts), kind)
 
@@ -65,7 +65,7 @@ def _alike(alerts: Iterable[Alert]) -> Iterator[list[Alert]]:
 def _paragraph(alike: Sequence[Alert]) -> str:
     first, names = alike[0], list(dict.fromkeys(one.name for one in alike))
     more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    head = f"{', '.join(names[:MAX_NAMES])}{more}: {first.text}"
+    head = headed(", ".join(names[:MAX_NAMES]) + more, first.text)
     if first.ended:
         lines = [f"Ended: {head}", first.reason, f"Noticed at {_minute(first.raised)}, over by {_minute(first.ended)}."]
     else:

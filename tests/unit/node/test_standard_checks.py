@@ -45,7 +45,7 @@ async def test_an_engine_passes_only_if_it_answers(tmp_path):
     runner = web.ServerRunner(web.Server(answer))
     await runner.setup()
     async with EngineHttp(path) as client:
-        assert "Is its docker daemon running?" in (await engine.findings(client))[0].detail
+        assert (await engine.findings(client))[0].detail.endswith("No such file or directory")
         await web.UnixSite(runner, path).start()
         assert await engine.findings(client) == []
         assert [fault.detail for fault in await engine.findings(client)] == ["containerd is gone"]

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.orchestrator.tasks import Cause
 from swarm_agent.model.checks import STALLED_AFTER
+from swarm_agent.model.notifications import Alert
 from swarm_agent.model.objects import Fault, Node, NodeStatus, Service
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.node import cluster_metrics
+from swarm_agent.notifications.letters import write
 from tests.unit.overview.test_tracker import World
 
 
@@ -94,3 +96,8 @@ async def test_tasks_of_a_host_that_is_back_are_not_said_to_start_elsewhere():
     )
     reason = "host2 counted as lost for a time, so its tasks start again"
     assert problems_after(world, 0) == [("1 task does not run", reason)]
+
+
+def test_a_title_names_its_host_once():
+    alert = Alert("storage", "host3", "host3 cannot write to the disk of /state", "", "bad", "")
+    assert write("prod", [alert]).title == "[prod] host3 cannot write to the disk of /state"

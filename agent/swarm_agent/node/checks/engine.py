@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.engine import EngineError, EngineHttp
+from swarm_agent.engine import IS_IT_RUNNING, EngineError, EngineHttp
 from swarm_agent.model.checks import ENGINE
 from swarm_agent.model.objects import Fault
 
@@ -14,5 +14,7 @@ async def findings(engine: EngineHttp) -> list[Fault]:
     try:
         await engine.ask("GET", "/version")
     except EngineError as error:
-        return [HUNG if isinstance(error.__cause__, TimeoutError) else Fault(check=ENGINE, detail=str(error))]
+        if isinstance(error.__cause__, TimeoutError):
+            return [HUNG]
+        return [Fault(check=ENGINE, detail=str(error).removesuffix(f". {IS_IT_RUNNING}"))]  # a remedy follows
     return []

@@ -201,3 +201,16 @@ def test_firewalld_keeps_an_equal_rule_of_the_operator_and_ours_are_permanent(mo
     assert firewall_firewalld.ensure(module, WISHES, records[-1], records.append) == []
     firewall_firewalld.ensure(module, NOTHING, records[-1], records.append)
     assert (permanent, runtime, records[-1]) == (set(), {theirs}, {})
+
+
+def test_a_saved_copy_of_our_rules_is_named_when_they_are_removed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    texts = {"firewall.sh": "", "rules.v4": "-A INPUT -j swarm-hosts", "nftables.conf": "tcp dport 22 accept"}
+    for name, text in texts.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.setattr(firewall_keeper, "SCRIPT_FILE", str(tmp_path / "firewall.sh"))
+    monkeypatch.setattr(firewall_keeper, "_SAVED", [str(tmp_path / name) for name in texts], raising=False)
+    warnings: list[str] = []
+    firewall_keeper.absent(SimpleNamespace(check_mode=True, warn=warnings.append))
+    assert [text.split()[0] for text in warnings] == [str(tmp_path / "rules.v4")]

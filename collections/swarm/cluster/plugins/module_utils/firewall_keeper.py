@@ -13,6 +13,7 @@ back. It is a shell script, because it must work while the agent or the host's P
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from collections.abc import Sequence
 from typing import Any
@@ -30,6 +31,7 @@ UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 SCRIPT_FILE = "/etc/swarm-agent/firewall.sh"
 IPTABLES_CHAIN = "swarm-hosts"  # the agent removes all chains SWARM-* that it does not know
 IPTABLES_PUBLIC_CHAIN = "swarm-public"
+_SAVED = ("/etc/iptables/rules.v4", "/etc/sysconfig/iptables", "/etc/nftables.conf", "/etc/sysconfig/nftables.conf")
 _VRRP = 112
 
 _UNIT = f"""\
@@ -213,6 +215,9 @@ def present(module: Any, text: str) -> list[str]:
 def absent(module: Any) -> list[str]:
     """Remove the rules, the script and its service. Returns the actions."""
     gone = [path for path in (UNIT_FILE, SCRIPT_FILE) if os.path.exists(path)]
+    for path in _SAVED if gone else ():
+        if re.search("swarm[-_](hosts|input|forward|public)", contents(path)):
+            module.warn(f"{path} has a copy of the cluster's rules, which a boot loads. Save your rules again.")
     if gone and not module.check_mode:
         unit = Unit(module, SERVICE)
         if UNIT_FILE in gone:

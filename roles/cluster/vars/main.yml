@@ -10,11 +10,12 @@ cluster_nodes: "{{ ansible_play_hosts | swarm.cluster.node_settings(hostvars) }}
 
 # The address at which each host receives the containers' traffic.
 cluster_data_paths: >-
-  {% set found = [] %}
-  {%- for host in ansible_play_hosts %}
-  {%- set facts = hostvars[host]['ansible_facts']['swarm_host'] | default({}) %}
-  {%- set _ = found.append(facts.data_path_address | default('') or paths_plan.chosen[host] | default(facts.address) | default('')) %}
-  {%- endfor %}{{ found | select | list }}
+  {%- set found = [] -%}
+  {%- for host in ansible_play_hosts -%}
+  {%- set facts = hostvars[host]['ansible_facts']['swarm_host'] | default({}) -%}
+  {%- set _ = found.append(facts.data_path_address | default('') or paths_plan.chosen[host] | default(facts.address) | default('')) -%}
+  {%- endfor -%}
+  {{ found | select | list }}
 
 # Your own root certificate and its key, or "".
 cluster_root_cert: "{{ swarm_certificates_root_cert and lookup('ansible.builtin.file', swarm_certificates_root_cert | swarm.cluster.local_path) }}"

@@ -167,7 +167,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import com
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 
 # Seconds for which probes in the background wait for the other hosts to start theirs.
-START_TIME, START_TIME_PER_HOST = 120, 3
+START_TIME = 120
+START_TIME_PER_HOST = 3
 
 
 def machine_id():

@@ -72,8 +72,9 @@ def parse(packet):
         return None
 
 
-def tcp_ports(name, managers, ports=PORTS):
+def tcp_ports(name, managers, ports=None):
     """The TCP ports of a host that other hosts must reach."""
+    ports = ports or PORTS
     return [ports["manager"], ports["gossip"]] if name in managers else [ports["gossip"]]
 
 

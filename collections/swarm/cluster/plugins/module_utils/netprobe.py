@@ -42,12 +42,12 @@ class Prober:
 
     def __init__(
         self, name, peers, managers, run, mtu, *,
-        ports=PORTS, data_paths=None, absent=None, encrypted=False, strangers=()
+        ports=None, data_paths=None, absent=None, encrypted=False, strangers=()
     ):  # fmt: skip
         self.name, self.address = name, peers[name]
         self.peers = {peer: address for peer, address in peers.items() if peer != name}
         self.managers, self.run, self.mtu = managers, run, mtu
-        self.ports, self.encrypted, self.strangers = ports, encrypted, strangers
+        self.ports, self.encrypted, self.strangers = ports or PORTS, encrypted, strangers
         self.data_paths = {**peers, **(data_paths or {})}
         self.targets = {**(absent or {}), **self.peers}
         self.heard = {

@@ -37,7 +37,8 @@ def this_boot() -> str:
 
 def runs_controller(boot: str, controller: str, *, is_container: bool) -> bool:
     """Whether a reboot of the host would end the controller, which may run in a container on it."""
-    (kernel, _, start), (other_kernel, _, other_start) = boot.partition("."), controller.partition(".")
+    kernel, _dot, start = boot.partition(".")
+    other_kernel, _dot, other_start = controller.partition(".")
     return kernel == other_kernel and (not is_container or other_start in (start, ""))
 
 

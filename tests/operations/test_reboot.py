@@ -133,7 +133,7 @@ def test_a_volume_pauses_only_with_consent_and_an_interrupted_reboot_is_not_repe
     try:
         failed = user.type("swarm host reboot host2 --accept volume --timeout 45", code=1)
     finally:
-        eventually(lambda: rebooted(lab, before), WAIT + 90, every=2)  # systemd waits 90 s for the volume's holder
+        eventually(lambda: rebooted(lab, before), WAIT, every=2)
         second.exec(f"rm {DROP_INS}/held.conf")
         eventually(lambda: second.exec("systemctl daemon-reload && systemctl restart swarm-agent", timeout=WAIT), WAIT)
     assert "The reboot of host2 has not ended" in failed and rebooted(lab, before) == ["host2"]

@@ -13,7 +13,7 @@ from scapy.layers.vxlan import VXLAN
 
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.network.plan.names import WIREGUARD_LINK
-from tests.support.network_bed import Bed, Container, Host, lacks_wireguard
+from tests.support.network_bed import Bed, Container, Host, install, lacks_wireguard
 from tests.support.waiting import PATIENCE, eventually
 from tests.support.wire import Frame, Wire
 
@@ -204,6 +204,7 @@ def test_the_key_survives_an_agent_restart(bed: Bed, pair: tuple[Container, Cont
 
 
 def test_no_packet_is_lost_when_keys_change(bed: Bed, pair: tuple[Container, Container]) -> None:
+    install("ping", "iputils-ping")
     count = int((REKEY + 20) / 0.1)
     speak(pair[0], "10.0.1.52")
     with Wire(bed, seconds=2 * REKEY) as wire:

@@ -131,13 +131,19 @@ def run(command: str, check: bool = True, timeout: float = 60) -> str:
     return result.stdout
 
 
+def install(program: str, package: str) -> None:
+    """Install a Debian package on this machine, unless its program is there."""
+    if not shutil.which(program):
+        command = f"apt-get update -qq && apt-get install -y -qq -o DPkg::Lock::Timeout=300 {package}"
+        subprocess.run(command, shell=True, check=True, capture_output=True)
+
+
 def lacks_wireguard() -> str:
     """Why hosts cannot encrypt here, or "". Installs wireguard-go if the kernel has no WireGuard."""
     if os.geteuid() != 0:
         return "network namespaces need root"
-    if wireguard.available() and not shutil.which("wireguard-go"):
-        install = "apt-get update -qq && apt-get install -y -qq -o DPkg::Lock::Timeout=300 wireguard-go"
-        subprocess.run(install, shell=True, check=True, capture_output=True)
+    if wireguard.available():
+        install("wireguard-go", "wireguard-go")
     return wireguard.available()
 
 

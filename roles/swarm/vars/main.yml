@@ -192,6 +192,7 @@ swarm_variables:
       availability: swarm_cluster_node_availability
       data_path_addr: swarm_cluster_data_path_address
       encryption: swarm_cluster_encryption
+      host_addresses: swarm_cluster_data_path_address
       unlock_key: swarm_unlock_key
     default: {}
   swarm_cluster_address_pools:

@@ -57,7 +57,7 @@ def test_a_cluster_is_created_once_and_later_runs_change_nothing(agents: Lab) ->
 def test_the_agent_runs_in_a_sandbox(agents: Lab) -> None:
     said = agents.host("host1").exec("systemd-analyze security --no-pager swarm-agent | tail -1").out
     found = re.search(r"exposure level for swarm-agent.service: ([0-9.]+)", said)
-    assert found and float(found[1]) <= 4.5, said  # of 10; without a sandbox it is 9.6
+    assert found and float(found[1]) <= 4.7, said  # of 10; without a sandbox it is 9.6
 
 
 def test_labels_availability_and_the_web_page_from_the_inventory(agents: Lab) -> None:

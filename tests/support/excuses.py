@@ -47,6 +47,12 @@ def for_hung_engine(begun, recovered, *, has_database):
     return [Excuse(begun, ended, outcome) for outcome in (NO_ANSWER, *[NO_DATABASE] * has_database)]
 
 
+def for_ignored_host(begun, recovered):
+    """The others ignore the gossip of an agent that starts over a day ahead, so its tasks are cut off from theirs."""
+    ended = min(recovered, begun + LIMITS["cut_host"])
+    return [Excuse(begun, ended, outcome) for outcome in (NO_ANSWER, NO_DATABASE)]
+
+
 def for_lost_host(kind, name, databases, web, begun, noticed, recovered):
     """The host's own clients may fail. The others may until its tasks are given up, or if it has the database."""
     ended = min(recovered, begun + LIMITS[kind])

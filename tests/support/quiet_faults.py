@@ -78,9 +78,9 @@ class QuietFaults(Faults):
 
     def set_clock_ahead(self):
         host = self._witness(self._leader().name)
-        with self.noticed("clock", [host.name], failures.clock_ahead(host, 2 * 86400)):
+        with self.noticed("clock", [host.name], failures.clock_ahead(host, 2 * 86400)) as begun:
             assert "2 days ahead" in self.await_problem()["reason"]
-        return []
+        return excuses.for_ignored_host(begun, self.settle())
 
     def flush_firewall(self):
         host = self.lab.host(self.rng.choice(list(self.lab.hosts)))

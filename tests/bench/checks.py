@@ -60,7 +60,10 @@ def growth(options: argparse.Namespace) -> None:
 
 def used(host: Host) -> float:
     """The processor seconds of the agent's unit so far."""
-    return int(host.exec("systemctl show --property CPUUsageNSec --value swarm-agent").out) / 1e9
+    process = "/proc/" + host.exec("systemctl show --property MainPID --value swarm-agent").out
+    status, *threads = host.exec(f"cat {process}/stat {process}/task/*/schedstat").lines
+    children = status.rpartition(")")[2].split()[13:15]  # cutime and cstime, in hundredths of a second
+    return sum(int(thread.split()[0]) for thread in threads) / 1e9 + sum(map(int, children)) / 100
 
 
 def idle(options: argparse.Namespace) -> None:

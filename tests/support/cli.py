@@ -19,13 +19,13 @@ from pathlib import Path
 
 from ansible_collections.swarm.lab.plugins.module_utils import engine, hosts, links
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
-from ansible_collections.swarm.lab.plugins.module_utils.identity import host_names
+from ansible_collections.swarm.lab.plugins.module_utils.identity import MAX_HOSTS, host_names
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
 from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE, ENGINES, NEWEST
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
 from ansible_collections.swarm.lab.plugins.module_utils.stores import STORES
 
-from tests.support import registry, stand_ins, tiny
+from tests.support import registry, s3, stand_ins, tiny
 
 
 def main(root: Path, argv: Sequence[str]) -> int:
@@ -144,6 +144,29 @@ def power(action: str) -> object:
     return verb
 
 
+def renew(home: Home, arguments: argparse.Namespace) -> None:
+    """Replace hosts with empty ones, as a provider does, or add such hosts."""
+    _check("host1", home.load().hosts)
+    for host in arguments.host:
+        if host not in host_names(MAX_HOSTS):
+            raise LabError(f"'{host}' cannot name a host; use host1 to host{MAX_HOSTS}")
+    hosts.renew(home, arguments.host)
+    ssh_folder(home)
+    for host in arguments.host:
+        print(f"{host} is empty, at {home.load().hosts[host]}")
+
+
+def s3_verb(home: Home, arguments: argparse.Namespace) -> None:
+    """Run an S3 server beside the hosts, or remove it with its buckets."""
+    if arguments.action == "down":
+        s3.stop_beside(home)
+        return
+    _check("host1", home.load().hosts)
+    url, keys = s3.start_beside(home), home.directory / "s3.keys"
+    keys.write_text(s3.KEYS)
+    print(f"Repository: s3:{url}/backups\nKeys: {keys}")
+
+
 def images(home: Home, arguments: argparse.Namespace) -> None:
     """Load the tiny images into the engines of hosts."""
     state = home.load()
@@ -172,7 +195,7 @@ def shell_settings(home: Home, _: argparse.Namespace) -> None:
         "ANSIBLE_INVENTORY": str(home.inventory),
         "DOCKER_HOST": f"ssh://root@{known['host1']}/run/swarm-agent/docker.sock",
     }
-    print(f'export PATH={shlex.quote(str(_ssh_folder(home)))}:"$PATH"')
+    print(f'export PATH={shlex.quote(str(ssh_folder(home)))}:"$PATH"')
     print("export", *(f"{name}={shlex.quote(value)}" for name, value in variables.items()))
     print(f'swarmctl() {{ {shlex.quote(str(home.root / "tests/lab/lab"))} exec host1 -- swarmctl "$@"; }}')
 
@@ -207,7 +230,7 @@ def _row(home: Home, state: State, present: dict[str, hosts.Machine], name: str)
     return Row(name, word, state.hosts[name], engine_up, agent_up, silent)
 
 
-def _ssh_folder(home: Home) -> Path:
+def ssh_folder(home: Home) -> Path:
     """Return a folder with an `ssh` that knows the lab's keys. Other hosts keep the user's settings."""
     folder, config = home.directory / "bin", home.directory / "ssh_config"
     config.write_text(
@@ -286,6 +309,10 @@ def _parser() -> argparse.ArgumentParser:
         ("start", "power hosts on again, with their disks, and wait until they are ready"),
     ):
         add(name, power(name), help_text).add_argument("host", nargs="+")
+    sub = add("renew", renew, "replace hosts with empty ones of the same name and address, or add such hosts")
+    sub.add_argument("host", nargs="+")
+    sub = add("s3", s3_verb, "start an S3 server beside the hosts, or remove it with its buckets")
+    sub.add_argument("action", choices=["up", "down"])
     sub = add("images", images, "load the tiny images on hosts with a running engine")
     sub.add_argument("host", nargs="*", help="hosts to load (default: all)")
     sub.add_argument("--only", action="append", metavar="IMAGE", help=f"one of {', '.join(tiny.RECIPES)}; repeatable")

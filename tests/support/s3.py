@@ -1,13 +1,18 @@
-"""A real S3 server on a lab host or on this machine: SeaweedFS from conda-forge."""
+"""A real S3 server on a lab host, beside the lab or on this machine: SeaweedFS from conda-forge."""
 
 import contextlib
 import json
+import shlex
 import shutil
 import socket
 import subprocess
 import urllib.error
 import urllib.request
 from pathlib import Path
+
+from ansible_collections.swarm.lab.plugins.module_utils import hosts
+from ansible_collections.swarm.lab.plugins.module_utils.engine import docker
+from ansible_collections.swarm.lab.plugins.module_utils.identity import container_name, network_name, s3_address
 
 from tests.support import programs
 from tests.support.waiting import eventually
@@ -51,6 +56,33 @@ def server(host):
         yield url
     finally:
         host.exec(f"systemctl stop s3; rm -rf {HOME}")
+
+
+def start_beside(home):
+    """Run a server in a container of the lab's network, unless it runs, and return its URL. It outlasts the hosts."""
+    state, name = home.load(), container_name(home.identity, "s3")
+    address = s3_address(state.network)
+    if "s3" not in hosts.machines(home):
+        users = shlex.quote(json.dumps({"identities": [_USER]}))
+        script = (
+            f"mkdir -p {HOME}; echo {users} >/users.json; exec /weed server -dir={HOME} -ip=127.0.0.1 "
+            "-master.telemetry=false -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=0 "
+            f"-s3 -s3.ip.bind={address} -s3.port={PORT} -s3.config=/users.json"
+        )
+        weed = programs.from_conda_forge("weed", "seaweedfs>=4,<5")
+        place = ["--network", network_name(home.identity), "--ip", address, *hosts.labels_of(home, "s3")]
+        docker("create", "--name", name, *place, "--entrypoint", "/bin/sh", state.image, "-c", script)
+        docker("cp", str(weed), f"{name}:/weed")
+    docker("start", name)
+    url = f"http://{address}:{PORT}"
+    eventually(lambda: _refuses_strangers(url), 120)
+    return url
+
+
+def stop_beside(home):
+    """Remove that server with its buckets."""
+    if "s3" in hosts.machines(home):
+        docker("rm", "--force", "--volumes", container_name(home.identity, "s3"))
 
 
 def _refuses_strangers(url):

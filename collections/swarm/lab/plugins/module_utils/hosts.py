@@ -170,6 +170,25 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
         return todo
 
 
+def renew(home: Home, names: Sequence[str]) -> None:
+    """Create these hosts with empty disks and new host keys. An existing one is lost; all others stay as they are."""
+    with home.locked():
+        state, key, present = home.load(), _ensure_key(home), machines(home)
+        for name in present.keys() & set(names):
+            _remove(home, name)
+        new = {name: host_address(state.network, name) for name in names}
+        home.update(hosts=state.hosts | new)
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda name: _create(home, name, state.network, state.image, key), new))
+            list(pool.map(lambda item: _wait_ready(home, *item), new.items()))
+        refresh_sockets(home)
+        lines = home.known_hosts.read_text().splitlines(keepends=True)
+        _write_known_hosts(home, new, kept=[line for line in lines if line.partition(",")[0] not in new.values()])
+        _apply_cuts(home)
+    if state.store:
+        use_store(home, state.store, names)
+
+
 def use_store(home: Home, store: str, names: Iterable[str] = ()) -> list[str]:
     """Give the named hosts, or the whole lab, this image store. Returns the hosts that had the other one."""
     with home.locked():
@@ -390,8 +409,8 @@ def _ensure_key(home: Home) -> str:
     return home.key.with_suffix(".pub").read_text().strip()
 
 
-def _write_known_hosts(home: Home, hosts: dict[str, str]) -> None:
-    lines = []
+def _write_known_hosts(home: Home, hosts: dict[str, str], kept: Iterable[str] = ()) -> None:
+    lines = list(kept)
     for name, address in hosts.items():
         public = run(command_in(home, name, ["cat", "/etc/ssh/ssh_host_ed25519_key.pub"])).split()
         lines.append(f"{address},{name} {public[0]} {public[1]}\n")

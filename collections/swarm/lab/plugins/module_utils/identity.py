@@ -1,7 +1,8 @@
 """Derives a lab's names and addresses from its checkout's path, so that several checkouts can share a machine.
 
-A lab has one /24: the machine is .1, hostN is .(10+N), and the registry is .250. The subnet is 10.A.B.0/24. A (64..127)
-and B come from a hash of the path. Subnets in use are skipped, and `.lab/state.json` stores the choice.
+A lab has one /24: the machine is .1, hostN is .(10+N), the registry is .250, and the S3 server is .251. The subnet is
+10.A.B.0/24. A (64..127) and B come from a hash of the path. Subnets in use are skipped, and `.lab/state.json` stores
+the choice.
 """
 
 from __future__ import annotations
@@ -54,6 +55,11 @@ def machine_address(subnet: ipaddress.IPv4Network) -> str:
 def registry_address(subnet: ipaddress.IPv4Network) -> str:
     """The fixed address of the lab's registry."""
     return str(subnet[250])
+
+
+def s3_address(subnet: ipaddress.IPv4Network) -> str:
+    """The fixed address of the lab's S3 server."""
+    return str(subnet[251])
 
 
 def container_name(identity: str, name: str) -> str:

@@ -184,11 +184,15 @@ def as_leader(node: Node, state: SavedState) -> Node:
 
 
 def sole_manager(tx: Tx, node_id: str) -> None:
-    """Demote all other managers to workers and clear their raft ids."""
+    """Demote all other managers to workers and clear their raft ids. No other node is ready until it reports: the
+    stored states are from before the disaster."""
     for node in tx.all(Node):
-        if node.id != node_id and (node.spec.role == "manager" or node.raft_id or node.manager_status is not None):
-            spec = replace(node.spec, role="worker")
-            tx.update(replace(node, spec=spec, raft_id=0, manager_status=None))
+        if node.id == node_id:
+            continue
+        status = replace(node.status, state="unknown") if node.status.state == "ready" else node.status
+        worker = replace(node, spec=replace(node.spec, role="worker"), status=status, raft_id=0, manager_status=None)
+        if worker != node:
+            tx.update(worker)
 
 
 def take_over(tx: Tx, request: InitRequest, node_id: str, rng: random.Random) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.objects import Node
+from swarm_agent.model.objects import Node, NodeStatus
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import OrchestrationConfig, SwarmSpec
 from tests.support.waiting import until
@@ -82,3 +82,12 @@ async def test_the_data_path_port_of_a_cluster_cannot_be_changed(manager):
     with pytest.raises(BadRequest, match="the data path port of an existing cluster cannot be changed from 4789"):
         await manager.init(InitRequest(force_new_cluster=True, data_path_port=4800))
     assert manager.local_state == "active"
+
+
+async def test_the_other_nodes_are_not_ready_until_they_report(manager):
+    ready, down = NodeStatus(state="ready", addr="127.0.0.8"), NodeStatus(state="down", message="heartbeat failure")
+    others = [Node(id="dead", status=ready), Node(id="long-dead", status=down)]
+    await manager.manager().store.update(lambda tx: [tx.create(node) for node in others])
+    node_id = await manager.init(InitRequest(force_new_cluster=True))
+    states = {node.id: node.status.state for node in manager.manager().store.view().all(Node)}
+    assert states == {node_id: "ready", "dead": "unknown", "long-dead": "down"}

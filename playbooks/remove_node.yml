@@ -145,17 +145,8 @@
     remove_has_left: "{{ remove_left is defined and not (remove_left is skipped or remove_left is unreachable) }}"
   tasks:
     - name: Close the firewall to the removed host
-      swarm.cluster.swarm_firewall:
-        state: "{{ 'absent' if remove_is_target else 'present' }}"
-        keep_only: "{{ hostvars[groups['remove_deleting'][0]].remove_staying }}"
-      when: swarm_firewall | bool and (remove_has_left or not remove_is_target)
-      ignore_errors: true  # the node is gone, and the warning says what is left to do
-      ignore_unreachable: true
-      register: remove_closed
-
-    - name: Warn about firewalls that may still be open
-      ansible.builtin.debug:
-        msg: >-
-          The firewall of {{ inventory_hostname }} may still admit the removed host. Run site.yml when
-          {{ inventory_hostname }} answers. {{ remove_closed.msg | default('') if remove_closed is not unreachable else '' }}
-      when: remove_closed is failed or remove_closed is unreachable
+      ansible.builtin.import_tasks: tasks/close_firewall.yml
+      vars:
+        close_all: "{{ remove_is_target }}"
+        close_keep_only: "{{ hostvars[groups['remove_deleting'][0]].remove_staying }}"
+      when: remove_has_left or not remove_is_target

@@ -15,7 +15,8 @@ _SOME_UNREACHABLE = 4  # Ansible's exit code, also for a file that it cannot rea
 _ENDS = ("runner_on_ok", "runner_on_failed", "runner_on_skipped", "runner_on_unreachable")
 _ON_THIS_MACHINE = ("debug", "set_fact")
 _SHOWN = 5  # hosts in a line of progress
-_ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready")  # the host that runs these modules is not the one concerned
+_ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready", "swarm_recovery")  # their host is not the one concerned
+_PRINTED_BY_VERBS = ("Show the cluster", "Show the plan", "Show the result")
 # The playbooks' advice, in this command's terms.
 _ADVICE = {
     "-e swarm_abandon_volumes=true": "--abandon-volumes",
@@ -91,14 +92,14 @@ class Report:
         elif module == "swarm_info":
             self.nodes = result.get("nodes") or self.nodes
             self.services = result.get("services", [])
-        elif module == "debug" and self._task != "Show the cluster":
+        elif module == "debug" and self._task not in _PRINTED_BY_VERBS:
             notes += result["msg"] if isinstance(result["msg"], list) else [result["msg"]]
         self._warn(notes)
 
     def _warn(self, notes: list[str]) -> None:
         if notes:
             self._pulse.clear()
-            self._output.warn(map(_in_own_terms, notes))
+            self._output.warn(map(in_own_terms, notes))
 
     def tick(self) -> None:
         """Show the running task."""
@@ -118,7 +119,7 @@ class Report:
     def failure(self, code: int, down: set[str]) -> str:
         """Return why the playbook failed, or "". It may do without the hosts that are known to be `down`."""
         lines = [
-            f'the step "{task}" failed{" on " if hosts else ""}{", ".join(sorted(hosts))}:\n{_in_own_terms(reason)}'
+            f'the step "{task}" failed{" on " if hosts else ""}{", ".join(sorted(hosts))}:\n{in_own_terms(reason)}'
             for (task, reason), hosts in self._failures.items()
         ]
         lines += [f"cannot reach {host}: {reason}" for host, reason in self._unreachable.items() if host not in down]
@@ -146,7 +147,8 @@ def _warning(warning: Any) -> str:
     return str(warning.get("event", warning).get("msg", warning) if isinstance(warning, dict) else warning)
 
 
-def _in_own_terms(text: str) -> str:
+def in_own_terms(text: str) -> str:
+    """A playbook's text, with this command's verbs and options in its advice."""
     for theirs, ours in _ADVICE.items():
         text = text.replace(theirs, ours)
     return text

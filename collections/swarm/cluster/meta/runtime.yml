@@ -19,6 +19,7 @@ action_groups:
     - swarm_problem_info
     - swarm_ready
     - swarm_reboot
+    - swarm_recovery
     - swarm_secret
     - swarm_secret_info
     - swarm_service

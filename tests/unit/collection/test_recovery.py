@@ -1,0 +1,218 @@
+"""The recovery from lost nodes, against the real API, store and backup loop. The test plays the hosts."""
+
+import asyncio
+import json
+from urllib.parse import parse_qsl
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import recovery, recovery_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.recovery import Recovery
+from msgspec.structs import replace
+
+from swarm_agent.api.calls import handle
+from swarm_agent.api.message import Request
+from swarm_agent.model.objects import Node, NodeStatus, Service
+from swarm_agent.model.specs import NodeSpec
+from swarm_agent.model.volume_messages import DataOrigin, Found, VolumeReport
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
+from tests.unit.api.kit import Manager
+from tests.unit.backups.bench import new_bench
+
+LOST = "lost0000000000000000000id"
+NEW = {LOST: "host3"}
+
+
+class Interrupted(Exception):
+    pass
+
+
+class Hosts(Client):
+    """Passes requests to the bench, and lets the hosts finish their jobs before each. `writes_left` interrupts."""
+
+    def __init__(self, bench):
+        super().__init__()
+        self.bench, self.loop, self.error, self.writes_left = bench, asyncio.get_running_loop(), "", -1
+
+    def exchange(self, method, target, payload, headers):
+        answer = asyncio.run_coroutine_threadsafe(self._answer(method, target, payload), self.loop).result()
+        self.writes_left -= method != "GET"
+        if self.writes_left == 0:
+            raise Interrupted
+        return answer
+
+    async def _answer(self, method, target, payload):
+        bench = self.bench
+        await bench.loop.reconcile()
+        for volume in bench.store.view().all(Volume):
+            if volume.state is VolumeState.ARRIVING:
+                await bench.change(Volume, volume.id, state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+        for host in ("host2", "host3"):
+            if len(bench.orders(host)) == 1:
+                await bench.finish(host, error=self.error)
+        path, _, query = target.partition("?")
+        headers, body = {"content-type": "application/json"}, (payload or "").encode()
+        request = Request(method=method, path=path, query=dict(parse_qsl(query)), headers=headers, body=body)
+        response = await handle(Manager(bench.store), request)
+        return response.status, response.body
+
+    async def plan(self, **options):
+        return await asyncio.to_thread(Recovery(self, [LOST], timeout=3, **options).plan)
+
+    async def run(self, agreed=None, **options):
+        return await asyncio.to_thread(Recovery(self, [LOST], timeout=3, **options).run, agreed)
+
+    def has_lost_node(self):
+        return self.bench.store.view().get(Node, LOST) is not None
+
+    async def constrain(self, name, constraint):
+        [service] = self.bench.store.view().find(Service, name=name)
+        found = await self.bench.call("GET", f"/services/{service.id}")
+        found["Spec"]["TaskTemplate"]["Placement"] = {"Constraints": [constraint]}
+        await self.bench.call(
+            "POST", f"/services/{service.id}/update?version={found['Version']['Index']}", found["Spec"]
+        )
+
+    def constraints(self, name):
+        [service] = self.bench.store.view().find(Service, name=name)
+        return service.spec.task_template.placement.constraints
+
+
+@pytest.fixture
+async def hosts(monkeypatch):
+    """host1 is lost with the volumes `db` and `wal` of the service `app`. Both have a backup."""
+    monkeypatch.setattr(recovery, "POLL", 0.01)
+    bench = await new_bench()
+    await bench.backed_up("db", "wal")
+
+    def lose(tx):
+        former = tx.get(Node, "host1")
+        spec = NodeSpec(role="worker", availability="active", labels={"disk": "ssd", "swarm.http.router": "true"})
+        tx.delete(Node, "host1")
+        tx.create(Node(id=LOST, spec=spec, description=former.description, status=NodeStatus(state="down")))
+        for name in ("host2", "host3"):
+            tx.update(replace(tx.get(Node, name), spec=NodeSpec(role="worker", availability="active")))
+        for volume in tx.all(Volume):
+            tx.update(replace(volume, node_id=LOST))
+
+    await bench.store.update(lose)
+    yield Hosts(bench)
+    await bench.store.close()
+
+
+def owners(hosts):
+    return {volume.name: (volume.node_id, volume.generation) for volume in hosts.bench.store.view().all(Volume)}
+
+
+async def test_the_plan_names_each_backup_and_changes_no_owner(hosts):
+    plan = await hosts.plan(successors=NEW)
+    backup = hosts.bench.snapshots["db"][0]
+    assert f"Volume db goes to the new host, from backup {backup.id[:8]} of 2030-01-01 02:00:00 UTC" in plan["lines"][0]
+    assert not plan["refusals"] and hosts.has_lost_node()
+    assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)}
+
+
+async def test_the_successor_gets_volumes_and_labels_and_the_node_goes(hosts):
+    await hosts.constrain("app", "node.labels.disk == ssd")
+    done = await hosts.run(json.loads(json.dumps(await hosts.plan(successors=NEW))), successors=NEW)
+    assert owners(hosts) == {"db": ("host3", 2), "wal": ("host3", 2)}
+    assert hosts.bench.store.view().get(Node, "host3").spec.labels == {"disk": "ssd"}
+    assert not hosts.has_lost_node() and not done["waiting"]
+    assert not (await hosts.plan(successors=NEW))["nodes"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [("node.hostname == HOST1", "node.hostname==host3"), (f"node.id=={LOST}", "node.id==host3")]
+)
+async def test_a_constraint_on_the_lost_host_follows_the_successor(hosts, before, after):
+    await hosts.constrain("app", before)
+    assert "cannot be recovered: no other node" in (await hosts.plan())["refusals"][0]
+    await hosts.run(successors=NEW)
+    assert hosts.constraints("app") == [after] and owners(hosts)["db"] == ("host3", 2)
+
+
+async def test_it_continues_after_an_interruption_at_any_write(hosts):
+    await hosts.constrain("app", "node.hostname==host1")
+    writes = 0
+    while hosts.has_lost_node():
+        writes += 1
+        hosts.writes_left = writes
+        with pytest.raises(Interrupted):
+            await hosts.run(successors=NEW)
+    assert writes > 3 and owners(hosts) == {"db": ("host3", 2), "wal": ("host3", 2)}
+
+
+async def test_a_volume_without_a_backup_stops_everything_and_never_starts_empty(hosts):
+    hosts.bench.snapshots["wal"].clear()
+    with pytest.raises(ClientError, match=r"volume wal cannot be recovered: .*no backup"):
+        await hosts.run(successors=NEW)
+    assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)} and hosts.has_lost_node()
+    assert not hosts.bench.store.view().get(Node, "host3").spec.labels
+    done = await hosts.run(successors=NEW, abandon=True)
+    assert owners(hosts) == {"db": ("host3", 2), "wal": (LOST, 1)} and not hosts.has_lost_node()
+    assert done["waiting"] == ["wal"] and done["services"] == ["app"]
+
+
+async def test_a_repository_that_cannot_be_read_stops_it(hosts):
+    hosts.error = "connection refused"
+    with pytest.raises(ClientError, match=r"its backups cannot be read: .*connection refused"):
+        await hosts.run()
+    assert hosts.has_lost_node()
+
+
+async def test_no_volume_gets_older_data_than_the_plan_has_shown(hosts):
+    newest = hosts.bench.snapshots["db"][0]
+    agreed = await hosts.plan()
+    hosts.bench.snapshots["db"][:] = [replace(newest, id="a" * 64, time="2029-01-01T00:00:00Z")]
+    with pytest.raises(ClientError, match="volume db cannot get the backup of 2030-01-01"):
+        await hosts.run(agreed)
+    assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)}
+
+
+async def test_a_node_that_is_up_stays(hosts, monkeypatch):
+    monkeypatch.setattr(recovery, "PATIENCE", 0)
+    await hosts.bench.power(LOST, "ready")
+    with pytest.raises(ClientError, match="host1 is not down"):
+        await hosts.run()
+
+
+async def test_data_on_the_successor_is_not_replaced_by_a_backup(hosts):
+    report = VolumeReport(volumes=[Found("db", size=5)])
+    await hosts.bench.store.update(lambda tx: tx.create(HostVolumes(id="host3", report=report)))
+    with pytest.raises(ClientError, match="host3 has data of volume db"):
+        await hosts.run(successors=NEW)
+
+
+async def test_a_service_does_not_follow_without_its_unmanaged_data(hosts):
+    mounts = [
+        {"Type": "bind", "Source": "/srv/files", "Target": "/files"},
+        {"Type": "bind", "Source": "/etc/localtime", "Target": "/etc/localtime", "ReadOnly": True},
+        {"Type": "volume", "Source": "cache", "Target": "/cache"},
+    ]
+    template = {
+        "ContainerSpec": {"Image": "x", "Mounts": mounts},
+        "Placement": {"Constraints": ["node.labels.disk==ssd"]},
+    }
+    await hosts.bench.call("POST", "/services/create", {"Name": "files", "TaskTemplate": template})
+    [refusal, _advice] = (await hosts.plan(successors=NEW))["refusals"]
+    assert "service files would start without its folder /srv/files and volume cache" in refusal
+    assert "files cannot run until you change its constraint" in " ".join((await hosts.plan())["lines"])
+
+
+async def test_the_volumes_of_a_removed_node_are_recovered(hosts):
+    await hosts.bench.store.update(lambda tx: tx.delete(Node, LOST))
+    await hosts.run()
+    assert LOST not in [owner for owner, _generation in owners(hosts).values()]
+
+
+def test_only_projects_whose_present_images_are_gone_need_a_deployment():
+    services = [
+        {"Spec": {"Name": name, "Labels": {"com.docker.stack.namespace": name.partition("_")[0]}}}
+        for name in ("shop_web", "blog_web")
+    ]
+    images = [
+        {"State": "missing", "Services": ["shop_web"]},
+        {"State": "missing", "Services": []},
+        {"State": "exposed", "Services": ["blog_web"]},
+    ]
+    assert recovery_plan.projects_of(recovery_plan.without_images(images, services)) == ["shop"]

@@ -28,7 +28,7 @@ ROWS = (
     ("A/activation.py A/daemon.py A/api/listener.py A/worker/socket_mounts.py", "agent_socket real_stack"),
     ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments"),
     ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/proxy.py A/*/runs.py", "project_verbs anywhere"),
-    ("A/*backup*", "backups backup_host cluster_backups cluster_repository restic"),
+    ("A/*backup*", "backups backup_host cluster_backups cluster_repository damage restic"),
     ("A/cli/* A/manager/explain.py A/model/extensions.py", "beyond"),
     ("A/dataplane/* A/network/* A/netlink.py A/model/rows.py", "network_* wire conntrack firewall data_path_guard"),
     ("A/dataplane/* A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),

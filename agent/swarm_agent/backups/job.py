@@ -30,7 +30,7 @@ from . import copies, dump, pause, repository, room
 from .download import download
 from .errors import BackupError
 from .mirror import Mirror
-from .restic import DATA, DUMP, NoRepository, Restic
+from .restic import DATA, DUMP, NoRepository, Restic, ResticFailed
 from .shelf_protocol import on_disk
 from .shelves import Shelves
 
@@ -129,7 +129,7 @@ class JobRun:
                 mirrors.append(Mirror(shelves, shelf, part, self.step))
                 local.append(replace(part, access=replace(part.access, repository=str(shelf.path))))
                 await mirrors[-1].gather()
-            for mirror, result in zip(mirrors, await self._act(local, work), strict=True):
+            for mirror, result in zip(mirrors, await self._act_or_mend(local, mirrors, work), strict=True):
                 keeper = ""
                 if result.snapshot or parts[0].job.action is JobAction.COPY:
                     keeper = await mirror.spread(
@@ -139,6 +139,18 @@ class JobRun:
                 results.append(replace(result, identity=identity, keeper=keeper, copy_error=mirror.errors))
         await shelves.look()
         return results
+
+    async def _act_or_mend(self, parts: list[Part], mirrors: list[Mirror], work: Path) -> list[PartResult]:
+        """restic may have met a damaged file that the other copy can replace."""
+        try:
+            return await self._act(parts, work)
+        except ResticFailed:
+            mended = [await mirror.mend_own() for mirror in mirrors]
+            if not any(mended):
+                raise
+        await programs.delete(work)  # restic's cache may have the damaged file
+        await on_disk(work.mkdir, 0o700)
+        return await self._act(parts, work)
 
     async def _list(self, part: Part, restic: Restic) -> PartResult:
         try:
@@ -231,7 +243,7 @@ class JobRun:
                 self.step(f"removing old backups of {part.name}")
                 try:
                     async with room.guarded(*await _disks(part, work), otherwise=_ELSEWHERE):
-                        await restic.expire(part.series, part.plan.keep)
+                        await restic.expire(part.series, part.plan.keep, part.spared)
                 except BackupError as failure:
                     error = f"the backup was stored, but the old ones were not removed: {failure}"
             found = await restic.snapshots()

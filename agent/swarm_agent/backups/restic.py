@@ -69,6 +69,10 @@ class NoRepository(BackupError):
     """The server answers, but it has no repository at this place."""
 
 
+class ResticFailed(BackupError):
+    """restic has ended with an error."""
+
+
 class Restic:
     """Each method raises BackupError."""
 
@@ -98,9 +102,9 @@ class Restic:
             await self._run("forget", *partial)
             raise
 
-    async def expire(self, series: str, keep: Mapping[str, int]) -> None:
+    async def expire(self, series: str, keep: Mapping[str, int], spared: Sequence[str] = ()) -> None:
         """Delete the backups of this series that no rule keeps."""
-        if old := retention.expired((it for it in await self.snapshots() if it.series == series), keep):
+        if old := retention.expired((it for it in await self.snapshots() if it.series == series), keep, spared):
             await self._run("forget", "--quiet", "--prune", *(it.id for it in old[-MAX_EXPIRED:]))
 
     async def check(self) -> None:
@@ -199,7 +203,7 @@ class Restic:
             text = text.replace(secret, "…")
         message = f"restic {verb} failed for {location}: {_summary(text) or f'exit code {code}'}"
         message += "".join(f"; {advice}" for sign, advice in _ADVICE.items() if re.search(sign, text))
-        return _Incomplete(message) if (verb, code) == ("backup", INCOMPLETE) else BackupError(message)
+        return _Incomplete(message) if (verb, code) == ("backup", INCOMPLETE) else ResticFailed(message)
 
 
 class _Incomplete(BackupError):

@@ -7,16 +7,16 @@ was ahead, it would keep that one and delete each new one. Here a wrong time cos
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from swarm_agent.model.backups import Snapshot, newest_first
 
 _FORMATS = {"hourly": "%Y-%m-%d %H", "daily": "%Y-%m-%d", "weekly": "%G-%V", "monthly": "%Y-%m", "yearly": "%Y"}
 
 
-def expired(series: Iterable[Snapshot], keep: Mapping[str, int]) -> list[Snapshot]:
-    """The backups that no rule keeps. Without rules, all stay."""
-    backups = newest_first(series)
+def expired(series: Iterable[Snapshot], keep: Mapping[str, int], spared: Collection[str] = ()) -> list[Snapshot]:
+    """The backups that no rule keeps. Without rules, all stay. Those of the `spared` jobs stay, and take no place."""
+    backups = newest_first(it for it in series if it.job not in spared)
     if not keep or not backups:
         return []
     kept: list[Snapshot] = []

@@ -7,6 +7,7 @@ without the password, and the union of two copies is a valid repository. Locks s
 from __future__ import annotations
 
 import contextlib
+import errno
 import hashlib
 import logging
 import os
@@ -37,6 +38,8 @@ KINDS = (CONFIG, "keys", "data", "index", "snapshots")
 _FILE = r"\A(config|(keys|index|snapshots|data/[0-9a-f]{2})/[0-9a-f]{64})\Z"
 FileName = Annotated[str, msgspec.Meta(pattern=_FILE)]
 FileSize = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
+
+_BAD_DISK = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)  # a bad sector, or a file system's own checksum
 
 
 class DamagedFile(BackupError):
@@ -83,6 +86,10 @@ class Shelf:
                         found.append((status.st_mtime_ns, name, status.st_size))
         return ShelfContent(self.identity(), {name: size for _, name, size in sorted(found)})
 
+    def damaged(self, names: Iterable[str]) -> list[str]:
+        """Those of these files that cannot be read, or whose content does not match their name."""
+        return [name for name in names if name != CONFIG and _is_damaged(self.path / name)]
+
     def prepare(self, identity: str, size: int) -> None:
         """Get ready for `size` bytes of this repository. Another one of the same name is set aside."""
         self.path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -100,9 +107,7 @@ class Shelf:
         """Make `incoming` this file, durably. Raises DamagedFile."""
         target = self.path / name
         if _sha256(self.incoming) != (identity if name == CONFIG else target.name):
-            raise DamagedFile(
-                f"the file {name} is damaged on the host that sent it; run restic check --read-data there"
-            )
+            raise DamagedFile(f"the file {name} is damaged on the host that sent it")
         with self.incoming.open("rb") as file:
             os.fsync(file.fileno())
         if not target.parent.exists():
@@ -142,6 +147,19 @@ def survey(home: Path) -> dict[str, RepositoryCopy]:
 def _sha256(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _is_damaged(path: Path) -> bool:
+    try:
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # the page cache would hide what the disk has
+            return hashlib.file_digest(file, "sha256").hexdigest() != path.name
+    except FileNotFoundError:
+        return False  # a missing file is copied like a new one
+    except OSError as error:
+        if error.errno not in _BAD_DISK:
+            raise
+        return True
 
 
 def _raise_unless_gone(error: OSError) -> None:

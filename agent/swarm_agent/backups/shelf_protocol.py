@@ -2,6 +2,7 @@
 
     ShelfOpen              → ShelfAnswer, the ShelfContent as JSON
     ShelfGet               → ShelfAnswer, the file
+    ShelfCheck             → ShelfAnswer with the damaged files; from level 5 on
     ShelfPrepare           → ShelfAnswer
     ShelfPut               → ShelfAnswer; then the file → ShelfAnswer
     ShelfDelete, ShelfEnd  → ShelfAnswer
@@ -14,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import io
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
@@ -34,6 +35,7 @@ GREETING = b"swarm-backup-tls1"
 PATIENCE = 120.0  # seconds for the other host's disk
 MAX_CONTENT = 32 << 20  # bytes of a list of files: about 380,000 of them, or 6 TB
 BATCH = 2000  # names that fit into one message
+CHECK_BYTES = 256 << 20  # what a slow disk reads well within PATIENCE
 
 
 class ShelfOpen(msgspec.Struct, frozen=True):
@@ -43,6 +45,10 @@ class ShelfOpen(msgspec.Struct, frozen=True):
 
 class ShelfGet(msgspec.Struct, frozen=True, tag="get"):
     file: FileName
+
+
+class ShelfCheck(msgspec.Struct, frozen=True, tag="check"):
+    files: list[FileName]
 
 
 class ShelfPrepare(msgspec.Struct, frozen=True, tag="prepare"):
@@ -67,9 +73,10 @@ class ShelfEnd(msgspec.Struct, frozen=True, tag="end"):
 class ShelfAnswer(msgspec.Struct, frozen=True):
     size: FileSize = 0
     error: str = ""
+    damaged: list[FileName] = []
 
 
-_REQUEST: Any = ShelfGet | ShelfPrepare | ShelfPut | ShelfDelete | ShelfEnd
+_REQUEST: Any = ShelfGet | ShelfCheck | ShelfPrepare | ShelfPut | ShelfDelete | ShelfEnd
 
 
 async def on_disk(work: Callable[..., T], *arguments: object) -> T:
@@ -80,6 +87,26 @@ async def on_disk(work: Callable[..., T], *arguments: object) -> T:
     except asyncio.CancelledError:
         await asyncio.gather(thread, return_exceptions=True)
         raise
+
+
+async def damaged_on(shelf: Shelf, files: Mapping[str, int]) -> set[str]:
+    """Read these files of this host's copy. A cancellation waits only for a part of them."""
+    found: set[str] = set()
+    for names in _portions(files):
+        found.update(await on_disk(shelf.damaged, names))
+    return found
+
+
+def _portions(files: Mapping[str, int]) -> Iterator[list[str]]:
+    names, total = list[str](), 0
+    for name, size in files.items():
+        names.append(name)
+        total += size
+        if total >= CHECK_BYTES or len(names) == BATCH:
+            yield names
+            names, total = [], 0
+    if names:
+        yield names
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,15 +132,27 @@ class RemoteShelf:
         room.require(shelf.path, size)
         await _receive(self.tunnel, shelf, ShelfPut(name, size, self.content.identity))
 
+    async def damaged(self) -> set[str]:
+        """Let the other host read all its files."""
+        found: set[str] = set()
+        for names in _portions(self.content.files):
+            await self.tunnel.send(ShelfCheck(names))
+            found.update(set(names).intersection((await _answer(self.tunnel)).damaged))
+        return found
+
     async def fill(self, shelf: Shelf, own: ShelfContent) -> None:
         """Send the files that the other host lacks."""
         if names := self.content.lacks(own):
             await _ask(self.tunnel, ShelfPrepare(own.identity, sum(own.files[name] for name in names)))
         for name in names:
-            with (shelf.path / name).open("rb") as file:
-                await _ask(self.tunnel, ShelfPut(name, own.files[name], own.identity))
-                await self.tunnel.send_bytes(own.files[name], file.read)
-            await _answer(self.tunnel)
+            await self.put(name, shelf, own)
+
+    async def put(self, name: str, shelf: Shelf, own: ShelfContent) -> None:
+        """The other host verifies the file before it replaces its own."""
+        with (shelf.path / name).open("rb") as file:
+            await _ask(self.tunnel, ShelfPut(name, own.files[name], own.identity))
+            await self.tunnel.send_bytes(own.files[name], file.read)
+        await _answer(self.tunnel)
 
     async def delete(self, names: Iterable[str]) -> None:
         ordered = in_order(names)[::-1]
@@ -126,14 +165,14 @@ class RemoteShelf:
 
 async def _ask(tunnel: Tunnel, request: msgspec.Struct) -> int:
     await tunnel.send(request)
-    return await _answer(tunnel)
+    return (await _answer(tunnel)).size
 
 
-async def _answer(tunnel: Tunnel) -> int:
+async def _answer(tunnel: Tunnel) -> ShelfAnswer:
     answer = await tunnel.receive(ShelfAnswer, PATIENCE)
     if answer.error:
         raise BackupError(answer.error)
-    return answer.size
+    return answer
 
 
 async def _receive(tunnel: Tunnel, shelf: Shelf, what: ShelfPut) -> None:
@@ -156,6 +195,9 @@ async def serve(tunnel: Tunnel, shelf: Shelf) -> None:
                 with (shelf.path / request.file).open("rb") as file:
                     await tunnel.send(ShelfAnswer(size := os.fstat(file.fileno()).st_size))
                     await tunnel.send_bytes(size, file.read)
+                continue
+            case ShelfCheck():
+                await tunnel.send(ShelfAnswer(damaged=await on_disk(shelf.damaged, request.files)))
                 continue
             case ShelfPrepare():
                 await on_disk(shelf.prepare, request.identity, request.size)

@@ -48,6 +48,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     plan: BackupPlan
     access: Access
     mirroring: Mirroring | None = None
+    spared: list[str] = []  # the jobs whose backups stay, and take no place of the plan's `keep`
 
 
 class JobOrder(msgspec.Struct, frozen=True, kw_only=True):

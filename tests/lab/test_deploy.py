@@ -17,6 +17,18 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 
+BACKUPS = """
+services:
+  db:
+    labels:
+      swarm.backup.repository: cluster
+      swarm.backup.password: backups
+      swarm.backup.before: migrate
+secrets:
+  backups:
+    environment: DB_PASSWORD
+"""
+
 
 @pytest.fixture
 def manager(lab, tmp_path):
@@ -130,6 +142,18 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     assert manager.docker("service ps -q shop_migrate").out == runs and page(manager) == migrated
     assert versions(manager)["shop_web"]["TaskTemplate"] == {**first["shop_web"]["TaskTemplate"], "ForceUpdate": 1}
     assert other.type("swarm -p shop exec web sh -c 'echo $EDITION $(cat /run/secrets/key)'") == "first first"
+
+    # With a label, a backup comes before the migration, and the rollback's advice brings its data back.
+    schema = project / "app" / "schema.sql"
+    schema.write_text(schema.read_text().replace("drop table nowhere;", "insert into migrations values (3);"))
+    (project / "compose.override.yaml").write_text(BACKUPS)
+    output = deploy(project, laptop)
+    assert "+ backup of shop_data (before migrate)" in output and "schema 3" in page(manager)
+    [backup] = json.loads(other.type("swarm -p shop history --json"))[-1]["Backups"]
+    restore = f"swarm volume restore shop_data {backup['Snapshot']['ID'][:8]}"
+    assert f"`{restore}`" in other.type("swarm -p shop rollback --yes")
+    other.type(f"{restore} --yes")
+    eventually(lambda: page(manager) == migrated)
 
     manager.docker("stack rm shop")
     assert manager.docker("service ls -q").out == manager.docker("config ls -q").out == ""

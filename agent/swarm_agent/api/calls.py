@@ -158,6 +158,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("GET", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.list_history"),
     ("POST", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.begin"),
     ("DELETE", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.forget"),
+    ("POST", "/swarm-agent/v1/deployments/{id}/backups"): ApiCall(on_manager="deployments.note_backup"),
     ("POST", "/swarm-agent/v1/deployments/{id}/end"): ApiCall(on_manager="deployments.end"),
     ("GET", "/swarm-agent/v1/deployments/{id}/services"): ApiCall(on_manager="deployments.list_services"),
     ("GET", "/swarm-agent/v1/encryption"): ApiCall(on_manager="encryption.report"),

@@ -7,7 +7,15 @@ from functools import partial
 
 from swarm_agent.manager import history
 from swarm_agent.manager.control import secrets
-from swarm_agent.model.deployments import Beginning, Deployment, DeploymentResult, Ending, KeptService, Revival
+from swarm_agent.model.deployments import (
+    Beginning,
+    Deployment,
+    DeploymentBackup,
+    DeploymentResult,
+    Ending,
+    KeptService,
+    Revival,
+)
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.store.store import Store
 
@@ -39,6 +47,11 @@ async def begin(context: Context) -> Response:
         found = await store.update(lambda tx: history.begin(tx, Beginning(stack=request.stack), RNG))
         await _finish(store, found.id, DeploymentResult.FOUND)
     return json_response(await store.update(lambda tx: history.begin(tx, request, RNG)), status=201)
+
+
+async def note_backup(context: Context) -> Response:
+    request = context.request.json(DeploymentBackup)
+    return json_response(await context.store.update(lambda tx: history.note_backup(tx, context.term, request)))
 
 
 async def end(context: Context) -> Response:

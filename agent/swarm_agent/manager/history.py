@@ -10,13 +10,16 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.model.backups import BackupState, JobAction
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.deployments import (
     ABANDONED,
     KEPT,
     LISTED,
+    MOST_BACKUPS,
     Beginning,
     Deployment,
+    DeploymentBackup,
     DeploymentResult,
     KeptBlob,
     KeptService,
@@ -92,6 +95,23 @@ def _running(view: Reader, id_: str) -> Deployment:
     if found.result is not DeploymentResult.RUNNING:
         raise Conflict(f"deployment {found.number} of {found.stack} has ended already: {found.result}")
     return found
+
+
+def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
+    """Enter a backup that runs or has just ended. Raises NotFound, Conflict, FailedPrecondition."""
+    levels.require(tx, V0_7, "a backup in the history of a stack")
+    entry, volume = _running(tx, id_), records.find_volume(tx, request.volume)
+    state = tx.get(BackupState, volume.id) or BackupState()
+    stored = next((it for it in state.snapshots if it.job == request.job), None)
+    is_running = state.job is not None and (state.job.id, state.job.action) == (request.job, JobAction.BACKUP)
+    if stored is None and not is_running:
+        raise Conflict(f"volume {volume.name} has no backup of that job")
+    others = [it for it in entry.backups if (it.volume, it.job) != (volume.name, request.job)]
+    if len(others) >= MOST_BACKUPS:
+        raise Conflict(f"the history names up to {MOST_BACKUPS} backups of a deployment")
+    before = one_line(request.before, _LONGEST)
+    backup = DeploymentBackup(volume=volume.name, job=request.job, before=before, snapshot=stored)
+    return tx.update(replace(entry, backups=[*others, backup]))
 
 
 def keep(id_: str, service: Service, tx: Tx) -> None:

@@ -8,6 +8,7 @@
     swarm.backup.command      a shell command that runs in the task; its output is stored instead of the files
     swarm.backup.volumes      the mount targets to back up; the default is all managed volumes
     swarm.backup.max_pause    how long the containers may pause
+    swarm.backup.before       services of the project; a deployment makes a backup before it changes one of them
 
 The service need not mount the secrets. In a stack, STACK_NAME goes before NAME. Each volume has a restic repository of
 its own, REPOSITORY/VOLUME. So volumes never wait for each other's locks.
@@ -32,6 +33,7 @@ KEEP = "swarm.backup.keep"
 COMMAND = "swarm.backup.command"
 VOLUMES = "swarm.backup.volumes"
 MAX_PAUSE = "swarm.backup.max_pause"
+BEFORE = "swarm.backup.before"  # the client that deploys acts on it, so it is no part of the plan
 
 PERIODS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 
@@ -109,7 +111,7 @@ FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
 def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
     """The plan in a service's labels, or None if it has no such label. Raises ValueError."""
     values = {}
-    for name in (name for name in labels if name.startswith(PREFIX)):
+    for name in (name for name in labels if name.startswith(PREFIX) and name != BEFORE):
         if name not in FIELDS:
             raise ValueError(f"label {name} is not known; use one of {', '.join(sorted(FIELDS))}")
         field, read = FIELDS[name]
@@ -117,7 +119,9 @@ def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
             values[field] = read(labels[name])
         except ValueError as error:
             raise ValueError(f"label {name}: {error}") from None
-    if not values:
+    if BEFORE in labels and not all(map(str.strip, labels[BEFORE].split(","))):
+        raise ValueError(f"label {BEFORE}: name the services that wait for a backup, such as migrate")
+    if not values and BEFORE not in labels:
         return None
     plan = BackupPlan(**values)
     _check_together(plan, labels)

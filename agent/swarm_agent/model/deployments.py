@@ -2,6 +2,7 @@
 
     GET    /swarm-agent/v1/deployments?stack=NAME    the history, oldest first
     POST   /swarm-agent/v1/deployments               Beginning; the answer is the new Deployment
+    POST   /swarm-agent/v1/deployments/ID/backups    DeploymentBackup, when its job has begun and when it has ended
     POST   /swarm-agent/v1/deployments/ID/end        Ending
     GET    /swarm-agent/v1/deployments/ID/services   its KeptServices
     DELETE /swarm-agent/v1/deployments?stack=NAME    forgets the history
@@ -16,6 +17,7 @@ from __future__ import annotations
 import enum
 from typing import ClassVar
 
+from .backups import Snapshot
 from .base import Object, always
 from .objects import Config, Secret, Stored
 from .requests import NetworkCreateRequest
@@ -24,6 +26,7 @@ from .specs import ServiceSpec
 KEPT = 5  # successful deployments of a stack that can be restored
 LISTED = 50  # deployments in a stack's history
 ABANDONED = 20  # histories of stacks without services
+MOST_BACKUPS = 200  # of one deployment
 
 
 class DeploymentResult(enum.StrEnum):
@@ -44,6 +47,15 @@ class ProjectSource(Object, frozen=True):
     path: str = always(str)
 
 
+class DeploymentBackup(Object, frozen=True):
+    """A backup that a deployment has made. The leader adds `snapshot` when the job has stored it."""
+
+    volume: str = always(str)
+    job: str = always(str)
+    before: str = always(str)  # the services that waited for it, for display
+    snapshot: Snapshot | None = None
+
+
 class Deployment(Stored, frozen=True):
     """One entry of a history. While it is `kept`, it has a `KeptService` for each service."""
 
@@ -57,6 +69,7 @@ class Deployment(Stored, frozen=True):
     kept: bool = always(bool)
     images: list[str] = always(list)  # that its services need, while it is kept
     source: ProjectSource | None = None  # from level 5 on
+    backups: list[DeploymentBackup] = []  # from level 5 on
 
 
 class KeptBlob(Object, frozen=True):

@@ -62,6 +62,7 @@ _ROWS = (
     *_of_routes(),
     Label(backup_labels.REPOSITORY, Place.SERVICE, V0_5, ((CLUSTER, V0_6),)),
     *_rows(Place.SERVICE, V0_5, (name for name in backup_labels.FIELDS if name != backup_labels.REPOSITORY)),
+    Label(backup_labels.BEFORE, Place.SERVICE, V0_7),
     Label(volume_labels.LABEL, Place.SERVICE, V0_5, ((volume_labels.LOCAL, V0_3),)),
     Label(kept_folders.SCRATCH, Place.SERVICE),
     Label(volume_labels.REPLICATED, Place.SERVICE),  # an older manager only keeps its warning

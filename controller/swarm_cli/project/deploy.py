@@ -12,6 +12,7 @@ from functools import partial
 from typing import IO
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.backup_plans import described
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Json, Options
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT, BuildFailed
@@ -69,6 +70,8 @@ def deploy(session: Session, options: argparse.Namespace, output: Output) -> Non
             return
         deployment.run(terminal)
     finally:
+        for backup in outcome.backups:  # also after a failed migration
+            output.line(f"Made {described(backup)} before {backup['Before']}.")
         output.warn(outcome.warnings)
     output.heading(f"Stack {desired.name} is running")
     output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.backup_plans import ID, backups_of
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.history import LEVEL, read_history
 
@@ -24,9 +25,13 @@ def history(session: Session, output: Output, form: str) -> None:
     stack.require_level("history")
     entries = read_history(stack.client, stack.name, LEVEL)
     if form == "json":
-        output.json([{key: entry.get(key) for key in _FIELDS} for entry in entries])
+        output.json([{key: entry.get(key) for key in _FIELDS} | {"Backups": backups_of(entry)} for entry in entries])
     elif entries:
-        output.table(("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT"), map(_cells, entries))
+        titles = ("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT")
+        if any(map(backups_of, entries)):
+            output.table((*titles, "BACKUP"), ((*_cells(entry), _backups(entry)) for entry in entries))
+        else:
+            output.table(titles, map(_cells, entries))
     else:
         output.aside(f"No deployment is recorded for {stack}")
 
@@ -39,3 +44,7 @@ def time_of(entry: Json) -> str:
 def _cells(entry: Json) -> tuple[object, ...]:
     result = entry["Result"] + (f" (rollback to {entry['Restores']})" if entry["Restores"] else "")
     return entry["Number"], time_of(entry), entry["User"], entry["Commit"], result, "yes" if entry["Kept"] else ""
+
+
+def _backups(entry: Json) -> str:
+    return ", ".join(f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups_of(entry))

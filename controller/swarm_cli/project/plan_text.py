@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import (
+    BackUp,
     BuildImage,
     Change,
     CreateBlob,
@@ -67,6 +68,8 @@ def _lines(change: Change) -> Iterator[str]:
             yield f"+ {change.kind} {change.name} (from the history)"
         case RelabelBlob():
             yield f"~ {change.kind} {change.name}"
+        case BackUp():
+            yield f"+ backup of {', '.join(change.volumes)} (before {', '.join(change.before)})"
         case Remove():
             yield f"- {change.kind} {change.name}"
         case DeclareService(current=None, after=new):

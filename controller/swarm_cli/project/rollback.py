@@ -9,6 +9,7 @@ from functools import partial
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment import folder_reading, merges, new_volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.backup_plans import way_back
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.checking import refusals_of
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
@@ -56,6 +57,8 @@ def rollback(session: Session, options: argparse.Namespace, output: Output) -> N
     merged = merges.wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
     files = folder_reading.volume_files(stack.client, changing.state, merged)
     plan = plan_rollback(replace(changing.state, volume_files=files), kept)
+    data_advice = way_back(changing.state.history, entry["Number"])
+    plan.notes += data_advice
     about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
     output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
     output.diff(plan_lines(plan))
@@ -78,6 +81,7 @@ def rollback(session: Session, options: argparse.Namespace, output: Output) -> N
     output.warn(folder_reading.shortfalls(stack.client, stack.name, restored))
     output.warn(await_spares(stack.client, changing.state, options.timeout))
     output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
+    output.diff(f"  {line}" for line in data_advice)
 
 
 def _missing_images(services: Services, plan: Plan) -> Iterator[str]:

@@ -59,6 +59,7 @@ RIGHT: dict[str, Any] = {
     "/swarm-agent/v1/validate": {"Changes": [{"Service": web()}, {"Network": {"Name": "n"}}, {"RemoveService": "web"}]},
     "/services/{id}/update": web(),
     "/swarm-agent/v1/deployments": {"Stack": "shop", "User": "u", "Commit": "c", "Restores": 1},
+    "/swarm-agent/v1/deployments/{id}/backups": {"Volume": "data", "Job": "j", "Before": "migrate"},
     "/swarm-agent/v1/deployments/{id}/end": {"Result": "succeeded"},
     "/swarm-agent/v1/retired/{id}/revive": {"Name": "key"},
     "/swarm-agent/v1/runs": {"Service": "web", "Slot": 1, "Entrypoint": ["sh"], "Args": ["a"], "Env": ["A=b"]},

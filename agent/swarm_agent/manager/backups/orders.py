@@ -16,6 +16,7 @@ from swarm_agent.model.volume_messages import DataOrigin
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
+from . import spared
 from .cluster_state import subject
 
 
@@ -45,6 +46,7 @@ def _part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
         job=replace(job, step=""),
         plan=state.plan,
         access=access,
+        spared=spared.of_deployments(view, volume.name),
         mirroring=_mirroring(view, state, job) if state.plan.repository == CLUSTER else None,
     )
 

@@ -14,6 +14,7 @@ from swarm_agent.model.backup_messages import Access
 from swarm_agent.model.backups import STATE, BackupPlan, BackupState
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import InvalidArgument, concerning
+from swarm_agent.model.extensions import COMPOSE
 from swarm_agent.model.kept_folders import is_inside, is_kept
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.specs import Mount, ServiceSpec
@@ -109,6 +110,7 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
         return
     try:
         if backup_labels.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
+            _check_client(spec)
             _check_mounts(spec, plan)
             _check_others(view, spec, plan)
             access(view, plan, "")
@@ -118,6 +120,12 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
 
 def _ours(spec: ServiceSpec) -> dict[str, str]:
     return {name: text for name, text in spec.labels.items() if name.startswith(backup_labels.PREFIX)}
+
+
+def _check_client(spec: ServiceSpec) -> None:
+    """`docker stack deploy` would run the migration without a backup."""
+    if backup_labels.BEFORE in spec.labels and COMPOSE not in spec.labels:
+        raise ValueError(f"label {backup_labels.BEFORE} needs `swarm deploy`, or swarm_stack with mode: compose")
 
 
 def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:

@@ -42,11 +42,13 @@ class Unreachable(ClientError):
 
 
 class ApiError(ClientError):
-    """The server returned an error. `status` is the HTTP code and `reason` is the server's message."""
+    """The server returned an error. `status` is the HTTP code and `reason` is the server's message. Some
+    refusals have a `kind`."""
 
-    def __init__(self, call, status, reason):
+    def __init__(self, call, status, reason, kind=""):
         super().__init__(f"{call}: {reason} (status {status})")
         self.status = status
+        self.kind = kind
         self.reason = reason
 
     @property
@@ -155,7 +157,8 @@ def _decode(call, status, data):
     if status < 400:
         return value
     reason = value.get("message") if isinstance(value, dict) else value
-    raise ApiError(call, status, reason or http.client.responses.get(status, "no reason given"))
+    kind = value.get("kind", "") if isinstance(value, dict) else ""
+    raise ApiError(call, status, reason or http.client.responses.get(status, "no reason given"), kind)
 
 
 def by_name(value):

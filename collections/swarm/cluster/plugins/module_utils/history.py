@@ -60,6 +60,16 @@ class Recorder:
         if entries and not entries[-1]["Kept"]:
             self.begin()
 
+    def note_backup(self, volume: str, job: str, before: str) -> None:
+        """Enter a backup that runs or has ended."""
+        try:
+            if self._entry:
+                self._client.post(
+                    f"{PATH}/{self._entry['ID']}/backups", {"Volume": volume, "Job": job, "Before": before}
+                )
+        except ClientError as error:
+            self._warnings.append(f"the history may lack the backup of {volume}, which can then expire: {error.reason}")
+
     @contextlib.contextmanager
     def ending(self, success: str) -> Iterator[None]:
         """Record how the block ends."""

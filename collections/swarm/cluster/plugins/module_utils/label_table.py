@@ -70,6 +70,7 @@ _ROWS = (
     Label("swarm.backup.command", Place.SERVICE, 3),
     Label("swarm.backup.volumes", Place.SERVICE, 3),
     Label("swarm.backup.max_pause", Place.SERVICE, 3),
+    Label("swarm.backup.before", Place.SERVICE, 5),
     Label("swarm.volumes", Place.SERVICE, 3, (("local", 1),)),
     Label("swarm.volumes.scratch", Place.SERVICE, 1),
     Label("swarm.volumes.replicated", Place.SERVICE, 1),

@@ -50,6 +50,8 @@ def action_of(change: changes.Change) -> tuple[str, Json, Json]:
             return f"set labels of {subject}", {subject: {"labels": own_labels(found)}}, {subject: {"labels": labels}}
         case changes.Revive(kind, name):
             return f"restored {kind} {name}", {}, {f"{kind} {name}": "present"}
+        case changes.BackUp():
+            return f"backed up {', '.join(change.volumes)} before {', '.join(change.before)}", {}, {}
         case changes.Remove(kind, name):
             return f"removed {kind} {name}", {f"{kind} {name}": "present"}, {f"{kind} {name}": None}
     subject = f"service {change.name}"
@@ -125,6 +127,10 @@ class Stack(Declaration):
             "files": (self.params["origin"] or {}).get("Files", []),
             "addresses": outcome.addresses,
             "urls": outcome.urls,
+            "backups": [
+                {"volume": it["Volume"], "id": it["Snapshot"]["ID"], "dump": it["Snapshot"]["Dump"]}
+                for it in outcome.backups
+            ],
             "kept_folders": outcome.plan.kept_folders,
             "folders": [
                 {

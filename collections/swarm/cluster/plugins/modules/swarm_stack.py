@@ -237,6 +237,17 @@ urls:
   version_added: 0.5.0
   sample:
     - {service: shop_web, url: "https://shop.example.com/", state: ready, problems: []}
+backups:
+  description:
+    - The backups that this run has made because of the label C(swarm.backup.before).
+    - Check mode names them only in RV(actions).
+    - C(dump) is true if the backup is the output of a command.
+  type: list
+  elements: dict
+  returned: with O(mode=compose)
+  version_added: 0.7.0
+  sample:
+    - {volume: shop_data, id: 4f1c9a07d2b8e6a1c3f5097b4d6e8a2c1b3d5f7092e4c6a8b0d1f3a5c7e9b2d4, dump: false}
 kept_folders:
   description:
     - The folders without a named volume that have a managed volume of their own, such as an image's C(VOLUME).

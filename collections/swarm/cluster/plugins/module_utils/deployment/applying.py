@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import copy
+from collections.abc import Callable
 
 from ansible_collections.swarm.cluster.plugins.module_utils import blobs, networks, volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import ATTEMPTS, Access
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
 
-from .changes import Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
+from .backing_up import BackupMaker
+from .changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
 from .desired import Options
 from .lock import Lock
 
@@ -22,9 +24,17 @@ from .lock import Lock
 class Applier:
     """Appends each change to `done` when the cluster has it. The methods raise ClientError."""
 
-    def __init__(self, access: Access, services: Services, lock: Lock, options: Options, done: list[Change]) -> None:
+    def __init__(
+        self,
+        access: Access,
+        services: Services,
+        lock: Lock,
+        options: Options,
+        done: list[Change],
+        backups: BackupMaker | None = None,
+    ) -> None:
         self._access, self._client, self._services = access, access.client, services
-        self._lock, self._options, self._done = lock, options, done
+        self._lock, self._options, self._done, self._backups = lock, options, done, backups
         self._ids: dict[tuple[str, str], str] = {}  # of new secrets and configs, by kind and name
 
     def apply(self, change: Change) -> None:
@@ -54,6 +64,16 @@ class Applier:
                 networks.remove(self._access, change.found)
             case Remove():
                 self._client.delete(f"/{change.kind}s/{change.found['ID']}")
+        self._done.append(change)
+
+    def back_up(self, change: BackUp, tell: Callable[[str], None]) -> None:
+        """Make a backup, unless that has happened. `tell` gets its steps."""
+        if change in self._done:
+            return
+        if self._backups is None:
+            raise ClientError("only a deployment can make backups")
+        self._lock.confirm()
+        self._backups.make(change, tell)
         self._done.append(change)
 
     def adopt(self, hosts: dict[str, str]) -> None:

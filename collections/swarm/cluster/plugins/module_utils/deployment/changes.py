@@ -88,6 +88,18 @@ class DeclareService:
 
 
 @dataclass(frozen=True)
+class BackUp:
+    """Backs up the volumes of the service `short` just before the first of the services in `before` changes.
+
+    `repository` is "" if that service gets its new labels only afterwards."""
+
+    short: str
+    volumes: tuple[str, ...]
+    before: tuple[str, ...]
+    repository: str
+
+
+@dataclass(frozen=True)
 class Remove:
     """Removes an object after the rollout. A service with `successors` ends before the first of them starts."""
 
@@ -99,7 +111,7 @@ class Remove:
 
 # ansible-test checks the syntax for older Pythons than hosts may have.
 # pylint: disable-next=unsupported-binary-operation
-Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | Revive | DeclareService | Remove
+Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | Revive | DeclareService | BackUp | Remove
 
 
 @dataclass

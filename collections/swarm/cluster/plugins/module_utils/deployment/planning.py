@@ -23,6 +23,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors imp
 )
 
 from . import (
+    backup_plans,
     gaps,
     guards,
     hosts,
@@ -49,6 +50,7 @@ _ONCE = 'Write restart: "no" if it should run once'
 def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     """The changes that take the cluster from `state` to `desired`."""
     plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
+    plan.refusals += backup_plans.stack_file_refusals(desired) if desired.stack_file else []
     plan.warnings += [*guards.losses(plan), *guards.of_older_agents(state, plan)]
     plan.warnings += public_ports.open_databases(desired, state, plan)
     if options.drop_writes:
@@ -79,9 +81,11 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
             declared[short] = change
             plan.warnings += password_warnings(change.name, state.spec(short), change.spec)
     needs = merges.after_donors(desired, state)
+    backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
     plan.needs = start_order(needs, declared)
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
     route_moves.review(needs, state, plan)
+    backup_plans.add_backups(backups, plan)
     gaps.review(desired, state, options, plan)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)

@@ -17,12 +17,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_values impor
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, NAMESPACE
 
 from . import folder_reading
+from .backup_plans import BEFORE
 from .desired import Desired, Json, Options
 from .images import BuiltImages, declared_folders, for_each, image_ids
 from .kept_folders import may_have_data
 from .ownership import is_declared
 from .project_folders import path_of
 from .state import LEVEL, Image, State, mounts_in, of_stack
+from .storage import User
 
 
 def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bool = False) -> dict[str, str]:
@@ -70,6 +72,7 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         folders = declared.get(images[short].reference)
         images[short] = replace(images[short], folders=folders, is_unread=folders is None)
     hosts, stacks = _volume_hosts(access, desired, state), _volume_stacks(access, desired, state)
+    state = replace(state, unmanaged_data=_unmanaged_data(access, desired, state))
     files, written = folder_reading.read_folders(access.client, desired, state)
     return replace(state, images=images, volume_hosts=hosts, volume_stacks=stacks, volume_files=files, written=written)
 
@@ -113,6 +116,16 @@ def _volume_stacks(access: Access, desired: Desired, state: State) -> dict[str, 
         if stacks := {labels_of(host["Volume"]).get(NAMESPACE, "") for host in hosts if "Volume" in host} - {""}:
             found[name] = desired.name if desired.name in stacks else min(stacks)
     return found
+
+
+def _unmanaged_data(access: Access, desired: Desired, state: State) -> frozenset[str]:
+    """A first deployment may find data, as from `docker compose up`."""
+    names: set[str] = set()
+    for short, given in desired.services.items():
+        if not desired.stack_file and BEFORE in given["labels"]:
+            names |= User.of(short, desired.full(short), given, desired.steps[short]).names
+    found = _hosts_of(access, names - {volume["Name"] for volume in state.volumes})
+    return frozenset(name for name, hosts in found.items() if any("Volume" in host for host in hosts))
 
 
 def _hosts_of(access: Access, names: set[str]) -> dict[str, list[Json]]:

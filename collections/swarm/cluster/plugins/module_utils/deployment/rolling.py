@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 from . import progress
 from .applying import Applier
-from .changes import BuildImage, DeclareService, Plan, Remove
+from .changes import BackUp, BuildImage, DeclareService, Plan, Remove
 from .desired import STARTED, Json, Options
 from .progress import FAILED, READY, UP, WAITING, Status, Watch
 from .reports import addresses_of, failure_of
@@ -42,6 +42,7 @@ class Rollout:
         self._earlier = progress.ended_ids(state.tasks)
         self._watches: dict[str, Watch] = {}
         self._templates = {it: read(state.spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}
+        self._backup_seconds = 0.0  # they do not count for the timeout
         self.statuses = dict.fromkeys(plan.needs, Status(WAITING, ""))
         self.services: dict[str, Json] = {}
         self.addresses: list[Json] = []
@@ -50,7 +51,7 @@ class Rollout:
         """Apply the plan: objects, then services, then removals. Raises ClientError, with the failing task's log and
         the version that each service has now."""
         for change in self._plan.changes:
-            if not isinstance(change, BuildImage | DeclareService | Remove):
+            if not isinstance(change, BuildImage | BackUp | DeclareService | Remove):
                 applier.apply(change)
         applier.adopt(self._plan.adoptions if self._plan.changes else {})
         if self.statuses:
@@ -63,7 +64,7 @@ class Rollout:
         deadline = time.monotonic() + options.timeout
         try:
             while True:
-                self._advance(applier)
+                self._advance(applier, show)
                 self._observe()
                 show(dict(self.statuses))
                 unready = [short for short, status in self.statuses.items() if status.state != READY]
@@ -71,23 +72,35 @@ class Rollout:
                     return
                 if failed := [short for short in unready if self.statuses[short].state == FAILED]:
                     raise self._failure(failed[0], "")
-                if time.monotonic() > deadline:
+                if time.monotonic() > deadline + self._backup_seconds:
                     raise self._failure(unready[0], f"not ready after {options.timeout} s; ")
                 time.sleep(POLL)
         except ClientError as error:
             raise ClientError("\n".join([str(error), *self._versions()])) from None
 
-    def _advance(self, applier: Applier) -> None:
+    def _advance(self, applier: Applier, show: Callable[[dict[str, Status]], None]) -> None:
         for short in (it for it in self._plan.needs if it not in self._watches):
             if short in self._due:
                 if others := awaited(short, self._plan.needs, self.statuses):
                     self.statuses[short] = Status(WAITING, f"waiting for {', '.join(others)}")
                     continue
+                self._back_up_before(short, applier, show)
                 for change in self._plan.changes:
                     if isinstance(change, Remove) and short in change.successors:
                         applier.apply(change)
                 applier.apply(self._due[short])
             self._watches[short] = Watch(short in self._due, self._earlier)
+
+    def _back_up_before(self, short: str, applier: Applier, show: Callable[[dict[str, Status]], None]) -> None:
+        def tell(text: str) -> None:
+            self.statuses[short] = Status(WAITING, text)
+            show(dict(self.statuses))
+
+        for change in self._plan.changes:
+            if isinstance(change, BackUp) and short in change.before:
+                began = time.monotonic()
+                applier.back_up(change, tell)
+                self._backup_seconds += time.monotonic() - began
 
     def _observe(self) -> None:
         listed = self._client.get("/services", filters=of_stack(self._state.stack), status=True)

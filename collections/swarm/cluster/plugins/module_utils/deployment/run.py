@@ -25,6 +25,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_values impor
 
 from . import folder_reading, former_name, guards, neighbours, new_volumes, writes
 from .applying import Applier
+from .backing_up import BackupMaker
 from .changes import BuildImage, Change, Plan
 from .checking import refusals_of, standing_warnings
 from .desired import Desired, Json, Options
@@ -70,6 +71,7 @@ class Outcome:
     statuses: dict[str, Status] = field(default_factory=dict)
     addresses: list[Json] = field(default_factory=list)
     urls: list[Json] = field(default_factory=list)
+    backups: list[Json] = field(default_factory=list)  # as in the history
 
 
 class Deployment:
@@ -116,7 +118,7 @@ class Deployment:
                 if self._desired.stack_file:
                     self._submit(plan, lock)
                     return
-                self._apply(state, plan, lock, frontend)
+                self._apply(state, plan, lock, recorder, frontend)
                 lock.confirm()
             self._report(plan)
             if self._options.wait:
@@ -198,14 +200,15 @@ class Deployment:
                 self.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
         return bool(images)
 
-    def _apply(self, state: State, plan: Plan, lock: Lock, frontend: Frontend) -> None:
+    def _apply(self, state: State, plan: Plan, lock: Lock, recorder: history.Recorder, frontend: Frontend) -> None:
         self.outcome.warnings += [
             f"cannot read the image of service {change.name}. If it declares a VOLUME, that data may not last; list "
             f"the folder under volumes."
             for change in plan.services.values()
             if change.short in plan.unread
         ]
-        applier = Applier(self._access, self._services, lock, self._options, self.outcome.done)
+        backups = BackupMaker(self._client, recorder, self._options.timeout, self.outcome.backups)
+        applier = Applier(self._access, self._services, lock, self._options, self.outcome.done, backups)
         rollout = Rollout(self._client, state, plan)
         self.outcome.statuses = rollout.statuses
         try:

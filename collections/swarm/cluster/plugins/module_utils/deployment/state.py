@@ -80,6 +80,7 @@ class State:
     volumes: list[Json] = field(default_factory=list)  # the managed ones
     volume_hosts: dict[str, list[Json]] = field(default_factory=dict)  # of external volumes and those with options
     volume_stacks: dict[str, str] = field(default_factory=dict)  # who has created the unmanaged ones with a fixed name
+    unmanaged_data: frozenset[str] = frozenset()  # of the volumes that are backed up first: those that only hosts have
     built: dict[str, Json] = field(default_factory=dict)  # by digest
     images: dict[str, Image] = field(default_factory=dict)  # by the service's name in the file
     volume_files: dict[str, VolumeFiles] = field(default_factory=dict)  # by volume

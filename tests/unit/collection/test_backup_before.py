@@ -1,0 +1,200 @@
+"""The label swarm.backup.before, against the agent's API and the leader's loop. The tests play the volume's host."""
+
+import asyncio
+import json
+import random
+import time
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment import backing_up, reading
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, READY, Status, Watch
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+from msgspec.structs import replace
+
+from swarm_agent.backups import retention
+from swarm_agent.manager.backups.loop import BackupLoop
+from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.volumes import records
+from swarm_agent.model import times
+from swarm_agent.model.backup_messages import BackupReport, JobProgress, PartResult
+from swarm_agent.model.backups import Snapshot
+from swarm_agent.model.deployments import KEPT
+from swarm_agent.model.levels import LevelReport
+from swarm_agent.model.objects import Node, NodeStatus, Service
+from swarm_agent.model.volumes import Volume, VolumeState
+from swarm_agent.node.introspection import Introspection
+from tests.unit.collection.test_history import shop  # noqa: F401
+
+# ruff: noqa: F811
+
+
+class Host:
+    """Owns the volume shop_a. `seen` has the migration's image at the time of each backup."""
+
+    def __init__(self, store):
+        self.store, self.reports, self.snapshots, self.seen = store, HostReports(), [], []
+        self.error, self.dumps = "", False
+        self.loop = BackupLoop(store, self.reports, clock=time.time_ns, rng=random.Random(1))
+
+    async def run(self):
+        await self.store.update(lambda tx: tx.update(replace(tx.all(Node)[0], status=NodeStatus(state="ready"))))
+        while True:
+            view = self.store.view()
+            node = view.all(Node)[0]
+            if view.all(Service) and not records.by_name(view, "shop_a"):
+                new = Volume(id="a", name="shop_a", state=VolumeState.READY, node_id=node.id, generation=1)
+                await self.store.update(lambda tx, new=new: tx.create(new))
+            for order in getattr(orders_for(view, node), "orders", ()):
+                self.reports.add(node.id, BackupReport(jobs=[JobProgress(id=order.id, results=[self.result(order)])]))
+            await self.loop.reconcile()
+            await asyncio.sleep(0.02)
+
+    def result(self, order):
+        [part] = order.parts
+        if self.error:
+            return PartResult(volume_id="a", error=self.error)
+        migration = self.store.view().by_name(Service, "shop_migrate")
+        self.seen.append(migration and migration.spec.task_template.container_spec.image)
+        new = Snapshot(
+            id=f"{len(self.seen):02}" * 32, time=times.now(), dump=self.dumps, series=part.series,
+            generation=1, job=order.id, number=part.job.number,
+        )  # fmt: skip
+        old = retention.expired([new, *self.snapshots], part.plan.keep, part.spared)
+        self.snapshots = [it for it in (new, *self.snapshots) if it not in old]
+        return PartResult(volume_id="a", snapshot=new, snapshots=self.snapshots)
+
+
+@pytest.fixture
+async def host(shop, monkeypatch):
+    monkeypatch.setattr(backing_up, "POLL", 0.02)
+    host = Host(shop.door.store)
+    running = asyncio.create_task(host.run())
+    yield host
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+
+
+def write(shop, version, db_waits=False, **backup):
+    labels = {"repository": "/mnt/backups", "password": "key", "keep": "1", "before": "migrate", **backup}
+    labels = {f"swarm.backup.{name}": text for name, text in labels.items() if text is not None}
+    after = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+    db = {"image": "db:1", "volumes": ["a:/data"], "labels": labels, **(after if db_waits else {})}
+    shop.write(1, {"migrate": {"image": f"app:{version}"}, "db": db}, **after)
+
+
+async def deploy(shop, version, code=0, **more):
+    write(shop, version, **more)
+    return await shop("deploy", code)
+
+
+def migration(shop):
+    return shop.spec("migrate").task_template.container_spec.image
+
+
+async def test_a_backup_comes_before_each_migration_of_data_and_the_history_leads_back_to_it(shop, host):
+    assert "db has no data yet" in await deploy(shop, 1)
+    assert "no changes" in await deploy(shop, 1)
+    assert "backup of" not in await deploy(shop, 1, schedule="@yearly")
+    write(shop, 2)
+    assert "+ backup of shop_a (before migrate)" in await shop("deploy --dry-run") and host.seen == []
+
+    assert "Made backup 01010101 of volume shop_a before migrate." in await deploy(shop, 2)
+    host.dumps = True
+    await deploy(shop, 3)
+    assert (host.seen, migration(shop)) == (["app:1", "app:2"], "app:3")
+    assert "shop_a 01010101" in await shop("history")
+    assert [len(backups) for backups in await shop.history("Backups")] == [0, 0, 1, 1]
+    advice = await shop("rollback 1 --dry-run")
+    assert "`swarm volume restore shop_a 01010101`" in advice and "02020202" not in advice
+    assert "`swarm volume dump shop_a 02020202`" in (await shop("rollback --yes")).splitlines()[-1]
+
+
+async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monkeypatch):
+    await deploy(shop, 1)
+    with monkeypatch.context() as broken:
+        outcomes = {"shop_migrate": FAILED}
+        broken.setattr(Watch, "status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), ""))
+        assert "Made backup 01010101" in await deploy(shop, 2, code=1)
+    await deploy(shop, 3)  # its backup has what the failed migration has left
+    assert "restore shop_a 01010101" in await shop("rollback --dry-run")
+    for _ in range(2):
+        await shop("volume backup shop_a")
+    assert [it.id[:2] for it in host.snapshots] == ["04", "02", "01"]
+    for version in range(4, 3 + KEPT):
+        await deploy(shop, version)
+    await shop("volume backup shop_a")
+    assert [it.id[:2] for it in host.snapshots] == ["09", "08", "07", "06", "05"]
+
+
+async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_the_labels(shop, host):
+    await deploy(shop, 1)
+    host.error = "the disk is full"
+    output = await deploy(shop, 2, code=1)
+    assert "stops before migrate: the disk is full" in output and "left as they were: shop_migrate" in output
+    assert migration(shop) == "app:1" and await shop.history("Backups") == [[], []]
+    host.error = ""
+    await deploy(shop, 2, repository="/mnt/other")
+    assert "/mnt/other/shop_a" in json.dumps((await shop.door.call("GET", "/swarm-agent/v1/volumes/shop_a/backups"))[1])
+    assert (host.seen, migration(shop)) == (["app:1"], "app:2")
+
+
+async def test_a_first_deployment_backs_up_the_data_that_it_finds_on_a_host(shop, host, monkeypatch):
+    monkeypatch.setattr(reading, "_hosts_of", lambda _, names: {name: [{"Volume": {}}] for name in names})
+    assert "Deploy the backup labels first" in await deploy(shop, 1, code=1, db_waits=True)
+    await deploy(shop, 1)
+    assert host.seen == [None]
+
+
+async def test_a_service_that_waits_for_the_migration_needs_its_backup_labels_beforehand(shop, host):
+    await deploy(shop, 1, db_waits=True, repository=None, password=None, keep=None, before=None)
+    assert "Deploy the backup labels first" in await deploy(shop, 2, code=1, db_waits=True)
+    await deploy(shop, 1, db_waits=True)
+    await deploy(shop, 2, db_waits=True, keep="3")
+    assert host.seen == ["app:1"]
+
+
+async def test_the_module_makes_the_backup_but_not_in_check_mode_or_for_a_stack_file(shop, host, module):
+    async def run(mode="compose", check=False):
+        request = Request([str(shop.folder / "compose.yaml")], str(shop.folder), "shop", stack_file=mode == "stack")
+        found = translate(load(request, Findings()))
+        given = {"desired": found.desired, "contents": found.contents, "definition": {"x": 1}}
+        return await module("swarm_stack", check=check, name="shop", mode=mode, **given)
+
+    await deploy(shop, 1)
+    write(shop, 2)
+    checked = await run(check=True)
+    assert checked["actions"][0] == "backed up shop_a before migrate" and host.seen == []
+    done = await run()
+    assert done["actions"] == checked["actions"]
+    assert done["backups"] == [{"volume": "shop_a", "id": "01" * 32, "dump": False}]
+    assert not (await run())["changed"]
+    db = {"image": "db:1", "deploy": {"labels": {"swarm.backup.before": "migrate"}}}
+    (shop.folder / "compose.yaml").write_text(json.dumps({"services": {"db": db}}))
+    assert "mode: compose" in (await run("stack"))["msg"]
+
+
+@pytest.mark.parametrize(
+    ("labels", "error"),
+    [
+        ({"before": "migrat"}, "the project has no service 'migrat'"),
+        ({"before": ""}, "name the services that wait"),
+        ({"repository": None, "password": None, "keep": None}, "need the label swarm.backup.repository"),
+    ],
+)
+async def test_a_label_that_would_make_no_backup_is_refused(shop, labels, error):
+    assert error in await deploy(shop, 1, code=1, **labels) and shop.count(Service) == 0
+
+
+async def test_an_older_cluster_and_other_clients_refuse_the_label(shop, host, monkeypatch):
+    await deploy(shop, 1)
+    spec = (await shop.door.call("GET", "/services/shop_db"))[1]["Spec"]
+    del spec["Labels"]["swarm.task.compose"]
+    status, answer = await shop.door.call("POST", "/services/create", {**spec, "Name": "other"})
+    assert status >= 400 and "needs `swarm deploy`" in answer["message"]
+    await shop("down")
+    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(4, 4))
+    monkeypatch.setattr("swarm_agent.manager.control.levels.current", lambda _view: 4)
+    assert "swarm.backup.before needs feature level 5" in await deploy(shop, 2, code=1)

@@ -1,11 +1,15 @@
-"""site.yml repairs what happens to virtual machines: one is cloned, or the only manager gets a new address."""
+"""site.yml repairs what happens to virtual machines: one is cloned, the only manager gets a new address, or all
+were off for months."""
 
 from __future__ import annotations
 
+import datetime
 import json
 
 import pytest
 
+from swarm_agent.pki import authority
+from swarm_agent.pki.authority import Authority
 from tests.lab.test_moving import elsewhere, readdress
 from tests.support.clusterkit import cluster, create, nodes, outside, task_containers, with_agents
 from tests.support.playbooks import play
@@ -69,3 +73,40 @@ def test_workers_find_the_only_manager_at_its_new_address(lab, first, tmp_path):
     eventually(lambda: first.docker("node inspect host1 --format {{.Status.Addr}}").out == elsewhere(first))
     create(first, "everywhere", "--mode", "global")
     assert all(task_containers(host, "everywhere") for host in lab)
+
+
+def expire(host, root):
+    """Give a stopped agent the certificate that it would have after 100 days without power."""
+    folder = "/var/lib/swarm-agent/certificates"
+    key, cert = (host.exec(f"cat {folder}/{name}").out for name in ("node.key", "node.crt"))
+    issued = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=100)
+    request, identity = authority.new_signing_request(key), authority.identity_of_pem(cert)
+    host.exec(f"cat > {folder}/node.crt", stdin=root.issue(request, identity, issued, datetime.timedelta(days=90)))
+
+
+def test_workers_return_with_their_volumes_after_all_certificates_have_expired(lab, first, tmp_path):
+    root, worker = Authority.create(datetime.datetime.now(datetime.UTC)), lab.host("host2")
+    (tmp_path / "cert").write_text(root.cert)
+    (tmp_path / "key").write_text(root.key)
+    first.docker(f"swarm ca --rotate --quiet --ca-cert {tmp_path}/cert --ca-key {tmp_path}/key", timeout=60)
+    volume = ("--label", "swarm.volumes=managed", "--mount", "source=records,target=/data")
+    create(first, "db", "--constraint", "node.hostname==host2", "--restart-delay", "1s", *volume)
+    before, [task] = ids(first), task_containers(worker, "db")
+    worker.engine("exec", task, "sh", "-c", "echo kept > /data/record")
+    for host in lab:
+        host.exec("systemctl stop swarm-agent.socket swarm-agent")
+        expire(host, root)
+    worker.engine("kill", task)
+    for host in lab:
+        host.exec("systemctl start swarm-agent.socket swarm-agent")
+    assert first.docker("info --format {{.Swarm.LocalNodeState}}").out == "active"
+    assert "certificates have expired" in worker.exec("swarmctl status", check=False).out
+
+    assert "replaced the expired certificate" in play("site.yml", "--tags", "cluster", "--check", "-v").stdout
+    assert worker.docker("info --format {{.Swarm.LocalNodeState}}").out == "error"
+    play("site.yml")
+
+    eventually(lambda: all_ready(first))
+    assert ids(first) == before
+    [task] = eventually(lambda: task_containers(worker, "db"), timeout=60)
+    assert worker.engine("exec", task, "cat", "/data/record").out == "kept"

@@ -87,7 +87,7 @@ async def _swarm_section(node: ClusterNode) -> dict[str, Any]:
     try:
         view = await manager.store.read()
     except ClusterError as error:
-        section["Error"] = str(error)
+        section["Error"] = node.error or str(error)
         view = manager.store.view()
     nodes = view.all(Node)
     managers = sum(item.manager_status is not None for item in nodes)

@@ -35,10 +35,11 @@ def renewal_time(certificate: str, rng: random.Random) -> datetime.datetime:
 
 
 class CertificateHolder:
-    """The current certificate and the keys on disk."""
+    """The certificate and the keys on disk. A `temporary` certificate (expiry.py) is used in place of the stored."""
 
     def __init__(self, certificate: NodeCertificate, keys: NodeKeys) -> None:
-        self.current = certificate
+        self.stored = certificate
+        self.temporary: NodeCertificate | None = None
         self.keys = keys
         self._changing = asyncio.Lock()  # keeps the files consistent with the certificate in use
         self._client = lru_cache(maxsize=1)(lambda current: tls.of_managers(tls.client_context(current)))
@@ -47,14 +48,19 @@ class CertificateHolder:
         self._key_exposed = False  # the key was stored unencrypted, or under an earlier unlock key
 
     @property
+    def current(self) -> NodeCertificate:
+        """The certificate for new connections."""
+        return self.temporary or self.stored
+
+    @property
     def expired(self) -> bool:
-        """Whether the certificate has expired. An expired certificate cannot be renewed."""
-        return datetime.datetime.now(datetime.UTC) > self.current.valid_until
+        """Whether the stored certificate has expired."""
+        return datetime.datetime.now(datetime.UTC) > self.stored.valid_until
 
     def until_renewal(self) -> float:
         """Seconds until the certificate must be renewed; 0 when it is due."""
-        left = self._renewal_time(self.current.cert) - datetime.datetime.now(datetime.UTC)
-        return 0.0 if self._key_exposed else max(0.0, left.total_seconds())
+        left = self._renewal_time(self.stored.cert) - datetime.datetime.now(datetime.UTC)
+        return 0.0 if self._key_exposed or self.temporary else max(0.0, left.total_seconds())
 
     def client_context(self) -> ssl.SSLContext:
         """The TLS context for connections to managers, with `server_hostname=MANAGER_NAME`."""
@@ -74,23 +80,25 @@ class CertificateHolder:
         """Use another certificate from now on."""
         async with self._changing:
             await self._replace(certificate)
-            self._key_exposed = False
+            self.temporary, self._key_exposed = None, False
         role = certificate.identity.role
         log.info("renewed the node certificate: role %s, valid until %s", role, certificate.valid_until)
 
     async def trust(self, bundle: str) -> None:
         """Trust these roots from now on, and no others."""
         async with self._changing:
-            await self._replace(replace(self.current, root=bundle))
+            await self._replace(replace(self.stored, root=bundle))
+            if self.temporary is not None:
+                self.temporary = replace(self.temporary, root=bundle)
         log.info("trusting %d root certificates now", len(authority.certificates_in(bundle)))
 
     async def change_lock(self, lock: bytes | None) -> None:
         """Encrypt this node's keys on disk with another unlock key, which triggers a renewal. None stores them
         unencrypted."""
         async with self._changing:
-            await asyncio.to_thread(self.keys.change_lock, lock, self.current)
+            await asyncio.to_thread(self.keys.change_lock, lock, self.stored)
             self._key_exposed |= lock is not None
 
     async def _replace(self, certificate: NodeCertificate) -> None:
         await asyncio.to_thread(self.keys.save_certificate, certificate)
-        self.current = certificate
+        self.stored = certificate

@@ -64,7 +64,8 @@ class Renewal:
             try:
                 await self.reconcile()
             except (ClusterError, OSError, TimeoutError) as error:
-                log.warning("cannot change the certificate now: %s", reason_of(error))
+                if _now() < self._certificates.current.valid_until:  # otherwise expiry.py has logged the cause
+                    log.warning("cannot change the certificate now: %s", reason_of(error))
                 await asyncio.sleep(CHECK_INTERVAL if isinstance(error, _NotValidYet) else RETRY)
                 self.wake()
 
@@ -112,7 +113,7 @@ class Renewal:
             self._stopgap = former.cert
 
     async def _use(self, certificate: NodeCertificate) -> None:
-        former = self._certificates.current
+        former = self._certificates.stored
         await self._certificates.replace(certificate)
         self._former = former
         self._changed()

@@ -22,7 +22,7 @@ import msgspec
 from swarm_agent.model import levels
 from swarm_agent.model.errors import BadRequest, ClusterError, NoLeader, Unavailable, message_of, reason_of
 from swarm_agent.model.host_use import HostUse
-from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
+from swarm_agent.model.management import CertificateAnswer, CertificateRequest, ReadmissionRequest, RenewalRequest
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.tokens import parse_token, root_digest
@@ -147,6 +147,30 @@ async def request_admission(
     )
     leader = LeaderClient(lambda: context, lambda: [remote])
     return await leader.certify("/v1/certificate", request, root, JOIN_LEADER_TIMEOUT)
+
+
+async def request_readmission(remotes: list[str], token: str, expired: NodeCertificate) -> tuple[str, NodeCertificate]:
+    """Get a new certificate for the node of an expired one. Returns the leader's address and the certificate. The roots
+    that the node already trusts verify the manager. Raises ClusterError."""
+    parse_token(token)
+    context = tls.of_managers(tls.root_only_context(expired.root))
+
+    def request(csr: str) -> ReadmissionRequest:
+        proof = authority.signature(expired.key, csr.encode())
+        return ReadmissionRequest(token=token.strip(), csr=csr, certificate=expired.cert, proof=proof)
+
+    leader = LeaderClient(lambda: context, lambda: remotes)
+    try:
+        return await leader.certify("/v1/readmit", request, expired.root, LEADER_TIMEOUT)
+    except RemoteError as refusal:
+        if refusal.status != 404:
+            raise
+        raise BadRequest("the manager's agent is too old to replace an expired certificate; upgrade it") from None
+    except Unreachable as error:
+        raise Unavailable(
+            f"no manager of this node's cluster accepts a connection: {error}. Check that the managers are active, "
+            "and that this host's clock is right"
+        ) from None
 
 
 async def _fetch_root(remote: str) -> bytes:

@@ -43,6 +43,18 @@ class RenewalRequest(msgspec.Struct, frozen=True, kw_only=True):
     csr: str  # PEM
 
 
+class ReadmissionRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """Body of POST /v1/readmit."""
+
+    token: str
+    csr: str  # PEM
+    certificate: str  # the expired one, PEM
+    proof: bytes  # its key's signature of `csr`
+
+    def __repr__(self) -> str:
+        return redacted_repr(self)
+
+
 class RaftJoin(msgspec.Struct, frozen=True, kw_only=True):
     """Body of POST /v1/raft/join and /v1/raft/move."""
 

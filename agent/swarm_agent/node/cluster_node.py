@@ -9,6 +9,7 @@
 | inactive | start with locked keys (autolock) | locked |
 | locked | unlock | same as a start with saved state |
 | pending, active | another host turns out to be this node | error, until leave |
+| error, with an expired certificate | join; a manager also by itself | active, as the same node |
 | any | permanent failure of a part | error |
 """
 
@@ -26,7 +27,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
-from swarm_agent.background import end, race, spawn
+from swarm_agent.background import end, is_set_within, race, spawn
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.host_use import host_uses
 from swarm_agent.identity import address_change, addresses, clones
@@ -106,7 +107,7 @@ class ClusterNode:
     def error(self) -> str:
         """Why this host's membership is broken, and what to do; empty when it works."""
         if not self._failure and self._membership is not None and self._membership.certificates.expired:
-            return errors.CERTIFICATES_EXPIRED
+            return self._membership.expiry.problem
         return self._failure or (self._membership.role.obstacle if self._membership is not None else "")
 
     @property
@@ -271,7 +272,11 @@ class ClusterNode:
         if self._starting is not None:
             await asyncio.wait([self._starting])
         membership = self._membership
-        if membership is None or self.error:
+        if membership is None:
+            return
+        if membership.certificates.expired and not self._failure:
+            await membership.expiry.settled.wait()
+        if self.error:
             return
         await race(membership.welcomed.wait(), membership.cloned.wait())
         if membership.welcomed.is_set() and membership.manager is not None:
@@ -378,10 +383,12 @@ class ClusterNode:
         old = self._require_membership()
         if old.manager is None:
             raise Unavailable(errors.NOT_A_MANAGER)
+        if old.certificates.expired and not old.expiry.can_sign:  # it would demote the others, and then not start
+            raise Unavailable(f"nothing was changed, because a new cluster would not help. {old.expiry.problem}")
         state = await address_change.readdressed(old.state, request, self._engine, self._port)
         await self._end(old)
         self._failure, certificates = "", old.certificates
-        fresh = self._membership = self._new_membership(state, certificates.current, certificates.keys.lock)
+        fresh = self._membership = self._new_membership(state, certificates.stored, certificates.keys.lock)
         try:
             manager = await fresh.lead_alone(lambda tx: bootstrap.sole_manager(tx, state.node_id), READY_TIMEOUT)
         except BaseException as error:
@@ -420,8 +427,12 @@ class ClusterNode:
         """Join a cluster with a token. Raises with Swarm's messages; a failure leaves no state.
 
         When that takes longer than READY_TIMEOUT, this raises Unavailable, and the attempt continues in the background.
+        A member whose certificate has expired gets a new one, and stays the same node.
         """
         async with self._changing:
+            if self._membership is not None and self._membership.certificates.expired and not self._failure:
+                await self._readmit(self._membership, request)
+                return
             self._check_outside()
             if not request.remote_addrs or not request.remote_addrs[0]:
                 raise BadRequest("at least 1 RemoteAddr is required to join")
@@ -439,6 +450,19 @@ class ClusterNode:
             except TimeoutError:
                 joining.add_done_callback(self._joined_late)
                 raise Unavailable(errors.JOIN_TIMEOUT) from None
+
+    async def _readmit(self, membership: Membership, request: JoinRequest) -> None:
+        if request.advertise_addr or request.data_path_addr or request.availability:
+            raise BadRequest(
+                "this node keeps its addresses and its availability when it replaces its expired certificate; "
+                "give only the token and a manager's address"
+            )
+        if not 0 < len(request.remote_addrs) <= MAX_REMOTES:
+            raise BadRequest(f"RemoteAddrs must have 1 to {MAX_REMOTES} addresses of managers")
+        remotes = [addresses.of_manager(remote, self._port) for remote in request.remote_addrs]
+        await membership.readmit(remotes, request.join_token)
+        if not await is_set_within(membership.session.connected, READY_TIMEOUT):
+            raise Unavailable(errors.JOIN_TIMEOUT)
 
     async def _join(self, admitting: Awaitable[tuple[str, NodeCertificate]], where: Resolved) -> None:
         """Become a member of the cluster that admits this host. Returns before the first session."""

@@ -17,9 +17,11 @@ from swarm_agent.background import end, spawn
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity import clones
 from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.expiry import ExpiryWatch
 from swarm_agent.identity.renewal import Renewal
 from swarm_agent.identity.state import SavedState
 from swarm_agent.management.engine_streams import EngineStreams
+from swarm_agent.management.management_client import request_readmission
 from swarm_agent.model.errors import NOT_A_MANAGER, Unavailable
 from swarm_agent.model.session import Assignments, GetImage, NotWelcome, OpenStream, ToNode, Welcome
 from swarm_agent.pki.files import NodeCertificate
@@ -58,11 +60,15 @@ class Membership:
         self.samples = Samples(self.workload.worker.statuses, self.workload.worker.data_root)
         self.traffic = TrafficSamples(self.workload.router.statistics)
         self.renewal = Renewal(node.certificates, node.leader.renew, news.description_changed)
+        self.expiry = ExpiryWatch(
+            node.certificates, lambda: node.manager is not None, lambda: node.manager.cluster if node.manager else None
+        )
         self.role = RoleSwitch(node, self.renewal, partial(_new_manager_role, host, node, plane, self.renewal))
         self._describer = Describer(node, self.workload, news.description_changed)
         self.welcomed = asyncio.Event()
         self.cloned = asyncio.Event()  # set when another host turns out to be this node
         self._on_clone = host.on_clone
+        self._news = news
         self._leaving = False
         self._parts = AsyncExitStack()
         self._parts.push_async_callback(self.role.stop)  # a promotion may start the manager role at any time
@@ -125,6 +131,7 @@ class Membership:
         self._parts.push_async_callback(self.streams.stop)
         running: set[asyncio.Task[None]] = set()
         self._parts.push_async_callback(lambda: end(*running))
+        spawn(running, self.expiry.run(), "expiry")
         spawn(running, self.session.run(), "session")
         spawn(running, self._describer.watch(at_once=self.workload.worker.engine_is_late), "describe")
         spawn(running, self.workload.checks.run(), "checks")
@@ -137,6 +144,13 @@ class Membership:
         """Stop the parts that started. With `leave`, they remove their tasks; otherwise containers keep running."""
         self._leaving = leave
         await self._parts.aclose()
+
+    async def readmit(self, remotes: list[str], token: str) -> None:
+        """Replace the expired certificate through one of these managers. Raises ClusterError, and changes nothing."""
+        leader, certificate = await request_readmission(remotes, token, self.certificates.stored)
+        await self.certificates.replace(certificate)
+        self._news.description_changed()
+        self.session.also_try([leader])
 
     # --- clones ------------------------------------------------------------------------------------------------------
 

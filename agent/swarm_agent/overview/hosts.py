@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarm_agent.model import reboots
+from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Node
+from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.words import counted
 
 from .schema import HostRow, Problem
@@ -37,12 +39,18 @@ def host_of(node: Node) -> HostRow:
     )
 
 
-def node_problem(node: Node) -> Problem | None:
+def node_problem(node: Node, now: int) -> Problem | None:
     """Why the node needs attention, if it does. (A node of unknown state has not reported to a new leader yet.)"""
     if node.status.state not in ("down", "disconnected"):
         return None
     name, text = node.description.hostname or node.id, f"the host is {node.status.state}"
-    return Problem(kind="node", id=node.id, name=name, text=text, reason=node.status.message, severity="bad")
+    reason = node.status.message
+    if node.certified_until and parse_rfc3339(node.certified_until) < now:
+        reason = (
+            f"its certificate expired on {node.certified_until[:10]}. Start the host and run `swarm init` or site.yml; "
+            f"see {DISASTERS_PAGE}"
+        )
+    return Problem(kind="node", id=node.id, name=name, text=text, reason=reason, severity="bad")
 
 
 def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:

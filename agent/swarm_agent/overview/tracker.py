@@ -67,7 +67,7 @@ class OverviewTracker:
 
     def load_summary(self, view: Reader, *, now: int, has_leader: bool) -> Iterator[None]:
         """The part of `load` that finds the problems."""
-        self._refresh_nodes(view, [node.id for node in view.all(Node)])
+        self._refresh_nodes(view, [node.id for node in view.all(Node)], now)
         ids = [service.id for service in view.all(Service)]
         for start in range(0, len(ids), BATCH_SIZE):
             self._refresh_services(view, ids[start : start + BATCH_SIZE], now)
@@ -108,7 +108,7 @@ class OverviewTracker:
             one.service_id for change in changes if change.kind is Task for one in change[1:] if one is not None
         )
         service_ids |= dict.fromkeys(id_ for id_, service in self._services.items() if 0 < service.recheck_at <= now)
-        nodes = self._refresh_nodes(view, node_ids)
+        nodes = self._refresh_nodes(view, node_ids, now)
         services, tasks = self._refresh_services(view, service_ids, now)
         volumes = self._volumes.refresh(view, changes, service_ids, now)
         routes = self._routes.refresh(view, changes, service_ids, now)
@@ -138,12 +138,12 @@ class OverviewTracker:
             changed |= self._deployments.put(stack, deployments_of(view, stack))
         return changed
 
-    def _refresh_nodes(self, view: Reader, ids: Iterable[str]) -> dict[str, HostRow | None]:
+    def _refresh_nodes(self, view: Reader, ids: Iterable[str], now: int) -> dict[str, HostRow | None]:
         """Recompute these nodes and return the rows that changed."""
         changed: dict[str, HostRow | None] = {}
         for id_ in ids:
             node = view.get(Node, id_)
-            host, problem = (host_of(node), node_problem(node)) if node is not None else (None, None)
+            host, problem = (host_of(node), node_problem(node, now)) if node is not None else (None, None)
             _put(self._node_problems, id_, problem)
             if _put(self._nodes, id_, host) != host:
                 changed[id_] = host

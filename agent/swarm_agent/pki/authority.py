@@ -26,6 +26,9 @@ BACKDATE = timedelta(hours=1)  # clocks of joining hosts may lag
 MIN_RSA_BITS = 2048
 CURVES = ("secp256r1", "secp384r1", "secp521r1")
 MIN_NODE_LIFE = timedelta(hours=1)
+TEMPORARY_LIFE = timedelta(days=1)
+TEMPORARY_NAME = "swarm-temporary"
+"""The DNS name that marks a certificate which a manager has signed for itself (identity/expiry.py)."""
 
 SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 E = TypeVar("E", bound=x509.ExtensionType)
@@ -131,6 +134,19 @@ class Authority:
         public_key = request.public_key()
         if not isinstance(public_key, ec.EllipticCurvePublicKey):
             raise InvalidArgument("the certificate signing request must be for an elliptic-curve key")
+        return self._certify(public_key, identity, now - BACKDATE, now + max(life, MIN_NODE_LIFE))
+
+    def extend(self, cert_pem: str, now: datetime) -> str:
+        """A temporary certificate with the same key and identity. It is valid now, and whenever the given one is. So it
+        never looks newer than that one, and a wrong clock takes nothing away."""
+        cert = _read(cert_pem)
+        start = min(cert.not_valid_before_utc, now - BACKDATE)
+        end = max(cert.not_valid_after_utc, now + TEMPORARY_LIFE)
+        return self._certify(cert.public_key(), _identity_of(cert), start, end, TEMPORARY_NAME)
+
+    def _certify(
+        self, public_key: CertificatePublicKeyTypes, identity: Identity, start: datetime, end: datetime, *marks: str
+    ) -> str:
         root, unit = _read(self.cert), ROLE_UNITS[identity.role]
         subject = x509.Name(
             [
@@ -139,11 +155,10 @@ class Authority:
                 x509.NameAttribute(NameOID.COMMON_NAME, identity.node_id),
             ]
         )
-        end = min(now + max(life, MIN_NODE_LIFE), root.not_valid_after_utc)
         usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
-        names = x509.SubjectAlternativeName([x509.DNSName(unit), x509.DNSName(identity.node_id)])
+        names = x509.SubjectAlternativeName([x509.DNSName(name) for name in (unit, identity.node_id, *marks)])
         cert = (
-            _builder(subject, root.subject, public_key, now - BACKDATE, end)
+            _builder(subject, root.subject, public_key, start, min(end, root.not_valid_after_utc))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(sign_certificates=False), critical=True)
             .add_extension(usage, critical=False)
@@ -188,8 +203,7 @@ def one_root(pem: str) -> str:
     if len(found) != 1:
         raise InvalidArgument("the desired CA certificate cannot contain multiple certificates")
     cert = _read(found[0])
-    constraints = _extension(cert, x509.BasicConstraints)
-    if constraints is None or not constraints.ca:
+    if not _is_authority(cert):
         raise InvalidArgument("the desired CA certificate does not belong to a certificate authority")
     if not _is_strong(cert.public_key()):
         raise InvalidArgument(
@@ -197,6 +211,11 @@ def one_root(pem: str) -> str:
             "curve P-256, P-384 or P-521"
         )
     return found[0]
+
+
+def _is_authority(cert: x509.Certificate) -> bool:
+    constraints = _extension(cert, x509.BasicConstraints)
+    return constraints is not None and constraints.ca
 
 
 def _is_strong(key: object) -> bool:
@@ -219,6 +238,32 @@ def has_name(cert_pem: str, name: str) -> bool:
     """True when the certificate is valid for the DNS name."""
     names = _extension(_read(cert_pem), x509.SubjectAlternativeName)
     return names is not None and name in names.get_values_for_type(x509.DNSName)
+
+
+def is_temporary(der: bytes) -> bool:
+    """True for a certificate from `Authority.extend`."""
+    names = _extension(x509.load_der_x509_certificate(der), x509.SubjectAlternativeName)
+    return names is not None and TEMPORARY_NAME in names.get_values_for_type(x509.DNSName)
+
+
+def signature(key_pem: str, data: bytes) -> bytes:
+    """Sign data with a node's key."""
+    key = _load_key(key_pem)
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        raise InvalidArgument("the node's key is not an elliptic-curve key")
+    return key.sign(data, ec.ECDSA(hashes.SHA256()))
+
+
+def is_signature(cert_pem: str, signed: bytes, data: bytes) -> bool:
+    """True when `signed` is the `signature` of the data by the (first) certificate's key."""
+    key = _read(cert_pem).public_key()
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        return False
+    try:
+        key.verify(signed, data, ec.ECDSA(hashes.SHA256()))
+    except InvalidSignature:
+        return False
+    return True
 
 
 def same_key(cert_pem: str, other_pem: str) -> bool:
@@ -287,7 +332,8 @@ def trusted(chain_pem: str, bundle_pem: str) -> bool:
     for number, link in enumerate(links):
         if any(signed_by(link, root) for root in certificates_in(bundle_pem)):
             return True
-        if number + 1 < len(links) and not signed_by(link, links[number + 1]):
+        issuer = links[number + 1] if number + 1 < len(links) else ""
+        if not (issuer and _is_authority(_read(issuer)) and signed_by(link, issuer)):
             return False
     return False
 
@@ -299,6 +345,12 @@ def signed_by(cert_pem: str, root_pem: str) -> bool:
     except (InvalidSignature, ValueError, TypeError):
         return False
     return True
+
+
+def is_valid(cert_pem: str, now: datetime) -> bool:
+    """True when `now` lies within the certificate's life."""
+    start, end = validity(cert_pem)
+    return start <= now < end
 
 
 def validity(cert_pem: str) -> tuple[datetime, datetime]:

@@ -42,3 +42,23 @@ def test_an_active_worker_is_reconnected_if_it_knows_no_present_manager():
     assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
     assert with_worker("2", "lost:2377", "new:2377")["differing"] == []
     assert "in a different cluster" in with_worker("9", "lost:2377")["problem"]
+
+
+def expired(node_id):
+    return {"local_state": "error", "node_id": node_id, "expired": True, "error": "start the other managers"}
+
+
+def test_a_member_with_an_expired_certificate_joins_again():
+    found = plan(m=MANAGER, w=expired("2"))
+    assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
+
+
+def test_only_a_removed_node_is_told_to_leave_after_an_expiry():
+    assert "swarm leave --force" in plan(m=MANAGER, w=expired("9"))["problem"]
+    for manager, advice in (
+        (expired("1"), "m says: start the other managers"),
+        ({"local_state": "locked"}, "First unlock m"),
+        ({"local_state": "inactive"}, "Start the managers"),
+    ):
+        found = plan(m=manager, w=expired("2"))
+        assert advice in found["problem"] and "leave" not in found["problem"] and not found["found"]

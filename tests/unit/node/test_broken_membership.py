@@ -105,8 +105,8 @@ async def test_a_missing_certificate_is_reported(host, monkeypatch):
 async def test_expired_certificates_are_reported_with_swarms_message(host):
     host.member("worker", NOW - 20 * HOUR)
     await host.start()
-    text = "Swarm certificates have expired. To replace them, leave the swarm and join again."
-    assert await failure(host) == text
+    text = "Swarm certificates have expired. "
+    assert (await failure(host)).startswith(text)
     assert host.local_state == "error"
     with pytest.raises(Unavailable, match=text):  # also on a worker, where "not a manager" would not help
         host.manager()

@@ -17,7 +17,7 @@ from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.pki.authority import Identity, identity_of_der
+from swarm_agent.pki.authority import Identity, identity_of_der, is_temporary
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
@@ -65,13 +65,25 @@ def peer_certificate(request: web.Request) -> bytes:
 
 def member_of(request: web.Request) -> Identity:
     """The calling node. Raises Forbidden for nodes of other clusters and for removed nodes."""
-    manager, identity = request.app[MANAGER], identity_of_der(peer_certificate(request))
+    manager, certificate = request.app[MANAGER], peer_certificate(request)
+    identity = identity_of_der(certificate)
     if identity.cluster_id != manager.cluster_id:
         raise Forbidden(f"node {identity.node_id} belongs to another cluster")
     # The store of a joining manager has no cluster yet.
     if any(identity.node_id in cluster.blacklisted for cluster in manager.store.view().all(Cluster)):
         raise Forbidden(f"node {identity.node_id} was removed from the cluster")
+    if is_temporary(certificate):
+        _check_still_manager(manager.store.view().get(Node, identity.node_id), identity.node_id)
     return identity
+
+
+def _check_still_manager(node: Node | None, node_id: str) -> None:
+    """A former manager still has the root's key, and the blacklist forgets a node after some months. So a certificate
+    that a node has signed for itself counts only if this manager's store agrees."""
+    if node is None:
+        raise Forbidden(f"node {node_id} is not in this manager's list of nodes, and its certificate has expired")
+    if node.spec.role != "manager" and not node.raft_id:
+        raise Forbidden(f"node {node_id} is no longer a manager, and its certificate has expired")
 
 
 def member_of_leader(request: web.Request) -> Identity:

@@ -5,6 +5,7 @@
 | GET /v1/root | anyone | the root certificate; a joining node compares it with its token |
 | POST /v1/certificate | anyone with a join token | signs a new node's request and creates its node object |
 | POST /v1/renew | members | a new certificate for the same node, with its current role |
+| POST /v1/readmit | a node with a join token | the same, after its certificate has expired (readmission.py) |
 | GET /v1/session | members | WebSocket: the node's session with the dispatcher |
 | GET /v1/stream/ID | members | WebSocket: a byte stream that the leader asked for in the session (engine_streams.py) |
 | POST /v1/image | members | where to get an image from (image_calls.py) |
@@ -40,7 +41,7 @@ from swarm_agent.model import host_use, overlaps
 from swarm_agent.model.errors import ClusterError, FailedPrecondition, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import too_old
-from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
+from swarm_agent.model.management import CertificateAnswer, CertificateRequest, ReadmissionRequest, RenewalRequest
 from swarm_agent.model.objects import Cluster, Network, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, rfc3339
@@ -64,6 +65,7 @@ from .peers import (
     peer_certificate,
     websocket,
 )
+from .readmission import readmitted
 from .signing import sign
 
 log = logging.getLogger(__name__)
@@ -183,6 +185,19 @@ async def _renew(request: web.Request) -> web.Response:
     certificate = await sign(cluster, asked.csr, Identity(node_id, role, cluster.id), manager.external_context)
     await manager.store.update(partial(_record_expiry, node_id, valid_until(certificate)))
     return answer(CertificateAnswer(node_id, cluster.id, role, certificate))
+
+
+@routes.post("/v1/readmit")
+async def _readmit(request: web.Request) -> web.Response:
+    manager = request.app[MANAGER]
+    leading(manager)
+    asked = await body_of(request, ReadmissionRequest)
+    cluster = _cluster(manager)
+    identity = readmitted(manager.store.view(), cluster, asked, role_of_token(cluster, asked.token))
+    certificate = await sign(cluster, asked.csr, identity, manager.external_context)
+    await manager.store.update(partial(_record_expiry, identity.node_id, valid_until(certificate)))
+    log.info("node %s at %s replaced its expired certificate with a join token", identity.node_id, request.remote)
+    return answer(CertificateAnswer(identity.node_id, cluster.id, identity.role, certificate))
 
 
 @routes.get("/v1/session")

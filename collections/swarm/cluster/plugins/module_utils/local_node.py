@@ -21,6 +21,11 @@ MEMBERSHIP_SPEC = {
 }
 
 
+def is_expired(swarm: dict) -> bool:
+    """Whether the Swarm section of /info says that the node's certificate has expired."""
+    return (swarm.get("Error") or "").startswith("Swarm certificates have expired.")
+
+
 def removal_problem(nodes, node_id):
     """Return why this manager cannot be demoted, or "" if it can. `nodes` come from the API.
 
@@ -91,6 +96,9 @@ class LocalNode(Declaration):
         swarm = self.swarm()
         if is_clone(swarm) and remotes and token:
             self._drop_copied_identity()
+        elif is_expired(swarm) and remotes and token:
+            self._replace_certificate(remotes, token)
+            return
         elif self.state(swarm) == "pending" and swarm.get("NodeID") and remotes:
             self._reconnect(remotes)
             return
@@ -127,6 +135,22 @@ class LocalNode(Declaration):
         if not self.check:
             self.client.post("/swarm/leave", force=1)
             self.wait_for("inactive")
+
+    def _replace_certificate(self, remotes: list[str], token: str) -> None:
+        """A member whose certificate has expired joins again as the same node."""
+        self.membership("replaced the expired certificate", "active", "error")
+        if self.check:
+            return
+        try:
+            self.client.post("/swarm/join", {"RemoteAddrs": remotes, "JoinToken": token})
+        except ApiError as error:
+            if is_expired(self.swarm()):  # otherwise a manager was faster by itself, or only the session is late
+                if "already part of a swarm" in error.reason:
+                    raise ClientError(
+                        "the certificate has expired, and the agent is too old to replace it; run all of site.yml"
+                    ) from None
+                raise
+        self.check_cluster(self.wait_for("active"))
 
     def _reconnect(self, remotes):
         """Tell a member that reaches no manager where the managers are, and wait until it is back."""

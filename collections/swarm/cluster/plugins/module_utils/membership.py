@@ -19,8 +19,9 @@ def membership_plan(hosts, managers, settings=None):
     node_ids). A result without local_state means that the host did not answer, so its membership is unknown. `managers`
     lists the inventory's managers in order. `settings` holds the availability, labels and router for each host of
     this run. The result has seed (the host to talk to), found (whether the seed must create the cluster), newcomers
-    (the other hosts outside any cluster, clones, and members that reach no manager), differing (hosts of this run that
-    must join or whose node differs from the inventory), and problem (a sentence, or "").
+    (the other hosts outside any cluster, clones, and members that reach no manager or whose certificate has expired),
+    differing (hosts of this run that must join or whose node differs from the inventory), and problem (a sentence, or
+    "").
     """
     silent = {name: info.get("msg") or "no answer" for name, info in hosts.items() if "local_state" not in info}
     states = {name: info["local_state"] for name, info in hosts.items() if name not in silent}
@@ -47,7 +48,8 @@ def membership_plan(hosts, managers, settings=None):
             or not _is_as_wanted(nodes.get(hosts[name].get("node_id")), name in managers, wanted)
             or routers.get(hosts[name].get("node_id")) != ("ready" if wanted.get("router") else None)
         ],
-        "problem": _state_problem(states)
+        "problem": _expiry_problem(inside, ruling, managers)
+        or _state_problem(states)
         or _unreachable_problem(silent, ruling)
         or _cluster_problem(inside, ruling)
         or _twin_problem(hosts),
@@ -56,7 +58,7 @@ def membership_plan(hosts, managers, settings=None):
 
 def _can_return(info, nodes, seed):
     """Whether a host is a clone, or a node of this cluster that reaches no manager."""
-    is_adrift = info["local_state"] == "pending" or _knows_no_manager(info, seed)
+    is_adrift = info["local_state"] == "pending" or info.get("expired") or _knows_no_manager(info, seed)
     return info.get("clone") or (is_adrift and info.get("node_id") in nodes)
 
 
@@ -100,6 +102,24 @@ def _unreachable_problem(silent, ruling):
         f"These managers do not answer, and no other manager is in a cluster: {listed}. They may have a cluster, so no "
         f"new one is created. Bring one of them back. If a host is gone for good, remove it from the group managers."
     )
+
+
+def _expiry_problem(inside: dict, ruling: list, managers: list) -> str:
+    """Report the hosts with an expired certificate that this run cannot bring back."""
+    expired = [name for name, info in inside.items() if info.get("expired")]
+    if not expired:
+        return ""
+    listed = f"The certificates of these hosts have expired: {', '.join(expired)}."
+    if ruling and ruling[0] not in expired:
+        return (
+            f"{listed} The cluster of {ruling[0]} does not have their nodes. To add them as new nodes, run on each: "
+            "docker --context swarm swarm leave --force"
+        )
+    if locked := [name for name, info in inside.items() if info["local_state"] == "locked"]:
+        return f"{listed} First unlock {', '.join(locked)}: docker --context swarm swarm unlock"
+    if manager := next((name for name in (*ruling, *managers) if name in expired), None):
+        return f"{listed} No manager can replace them yet. {manager} says: {inside[manager].get('error')}"
+    return f"{listed} No manager of their cluster works. Start the managers, then run this again."
 
 
 def _state_problem(states):

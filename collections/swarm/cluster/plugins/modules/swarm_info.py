@@ -54,6 +54,18 @@ clone:
   returned: always
   sample: false
   version_added: 0.5.0
+expired:
+  description: Whether the node's certificate has expired. Its RV(local_state) is V(error) then.
+  type: bool
+  returned: always
+  sample: false
+  version_added: 0.7.0
+error:
+  description: What the host says is wrong with its membership, or an empty text.
+  type: str
+  returned: always
+  sample: ""
+  version_added: 0.7.0
 control_available:
   description: Whether the host is a manager that can answer queries about the cluster.
   type: bool
@@ -138,6 +150,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     CONNECTION_SPEC,
+    ApiError,
     Client,
     ClientError,
     Unreachable,
@@ -148,11 +161,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.cluster import (
     node_summary,
     service_summary,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.local_node import is_expired
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import routers_of
 
 OUTSIDE = {
     "local_state": "absent",
     "clone": False,
+    "expired": False,
+    "error": "",
     "control_available": False,
     "node_id": "",
     "node_addr": "",
@@ -168,11 +184,18 @@ def gather(client, services):
     """Read the node's state and, on a manager, the cluster's state."""
     info = client.get("/info").get("Swarm") or {}
     manager = bool(info.get("ControlAvailable"))
-    listed = client.get("/nodes") if manager else []
+    try:
+        listed = client.get("/nodes") if manager else []
+    except ApiError:
+        if not is_expired(info):
+            raise
+        manager, listed = False, []  # no leader accepts it; it may have been demoted meanwhile
     nodes = [node_summary(node) for node in listed]
     result = {
         "local_state": info.get("LocalNodeState") or "inactive",
         "clone": is_clone(info),
+        "expired": is_expired(info),
+        "error": info.get("Error") or "",
         "control_available": manager,
         "node_id": info.get("NodeID") or "",
         "node_addr": info.get("NodeAddr") or "",

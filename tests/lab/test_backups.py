@@ -390,7 +390,7 @@ def test_backups_in_a_folder_outlast_a_crash_and_a_move_and_do_not_block_a_recov
     assert not host2.exec(f"ls {repository}/locks").out
 
     first.docker("service update --quiet --constraint-rm node.labels.data==yes bkhere")
-    ctl(first, "move bkhere host3")
+    assert "no move takes them along" in ctl(first, "move bkhere host3").out
     assert ctl(first, "backups bkhere").out.count("only on host2") == 2
     assert "on the disk of host2, which host3 cannot read" in refused(first, "restore bkhere --yes")
     ctl(first, "backup bkhere")
@@ -398,7 +398,8 @@ def test_backups_in_a_folder_outlast_a_crash_and_a_move_and_do_not_block_a_recov
     try:
         eventually(lambda: first.docker("node inspect -f {{.Status.State}} host3").out == "down")
         assert "not recovered: bkhere" in refused(first, "recover host3 --node host1 --yes")
-        assert "bkhere: starts empty on host1" in ctl(first, "recover host3 --node host1 --empty --yes").out
+        assert "not recovered: bkhere" in refused(first, "recover host3 --node host1 --empty --yes")
+        assert "bkhere: recovered on host2" in ctl(first, "recover host3 --yes").out
         assert ctl(first, "inspect bkhere --json").json["State"] == "ready"
         first.docker("service rm bkhere")
     finally:

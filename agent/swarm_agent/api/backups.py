@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 import time
 
-from swarm_agent.manager.backups import cluster_state, comeback, jobs, keepers, restores, steps
+from swarm_agent.manager.backups import cluster_state, comeback, findings, jobs, keepers, restores, search, steps
+from swarm_agent.manager.backups import recovery as recoveries
 from swarm_agent.manager.backups.cluster_state import find_subject
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.predicates import is_drained
@@ -46,9 +47,10 @@ async def inspect(context: Context) -> Response:
         series=state.series,
         generation=volume.generation,
         health=health(view, volume.id, time.time_ns()),
-        job=state.job,
+        job=search.shown_job(state),
         outcomes=state.outcomes,
         snapshots=state.snapshots,
+        elsewhere=findings.unlisted(view, state, volume),
         listed_at=state.listed_at,
         copies=state.copies,
         unstarted=unstarted,
@@ -79,7 +81,8 @@ async def refresh(context: Context) -> Response:
 
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)
-        return jobs.start_listing(tx, volume, restores.reader(tx, volume, request.node), _RANDOM)
+        begin = search.start if search.is_needed(tx, volume) else jobs.start_listing
+        return begin(tx, volume, restores.reader(tx, volume, request.node), _RANDOM)
 
     return json_response(await context.store.update(start))
 
@@ -99,7 +102,7 @@ async def restore(context: Context) -> Response:
 async def recovery(context: Context) -> Response:
     view = await context.store.read()
     target = context.request.query.get("node", "")
-    plan = restores.recovery(view, context.term, target, time.time_ns())
+    plan = recoveries.plan(view, context.term, target, time.time_ns())
     for entry in plan:
         refuse_second_writer(context, view, entry.volume)
     return json_response(plan)

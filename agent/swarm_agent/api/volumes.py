@@ -6,12 +6,16 @@ import time
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.backups import places
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.volumes import commands, listing, unmanaged
 from swarm_agent.manager.volumes.records import find_volume
-from swarm_agent.model.volume_api import AdoptRequest, MoveRequest, VolumeInfo
+from swarm_agent.model.backups import BackupState
+from swarm_agent.model.objects import Node
+from swarm_agent.model.volume_api import AdoptRequest, DataWarning, MoveRequest, VolumeInfo
+from swarm_agent.model.volumes import Volume
 from swarm_agent.store.tx import Tx
-from swarm_agent.store.view import View
+from swarm_agent.store.view import Reader, View
 
 from .context import Context
 from .message import EMPTY, Response, json_response
@@ -32,13 +36,19 @@ async def inspect(context: Context) -> Response:
 def _with_backup(view: View, info: VolumeInfo) -> VolumeInfo:
     found = health(view, info.id, time.time_ns())
     last = found.last.time if found.last is not None else ""
-    return replace(info, last_backup=last, backup_problem=found.problem, backup_warning=found.warning)
+    info = replace(info, last_backup=last, backup_problem=found.problem, backup_warning=found.warning)
+    return _with_move_warning(view, info)
+
+
+def _with_move_warning(view: Reader, info: VolumeInfo) -> VolumeInfo:
+    state = view.get(BackupState, info.id)
+    return replace(info, move_warning=places.left_by_move(state, info.name, info.hostname)) if state else info
 
 
 async def move(context: Context) -> Response:
     node = context.request.json(MoveRequest).node
     info = await context.store.update(
-        lambda tx: listing.describe(tx, commands.request_move(tx, context.term, node, RNG))
+        lambda tx: _with_move_warning(tx, listing.describe(tx, commands.request_move(tx, context.term, node, RNG)))
     )
     return json_response(info)
 
@@ -68,5 +78,15 @@ async def remove(context: Context) -> Response:
 async def list_warnings(context: Context) -> Response:
     view, node = await context.store.read(), context.request.query.get("node", "")
     if node:
-        return json_response(unmanaged.drain_warnings(view, commands.find_node(view, node).id))
+        found = commands.find_node(view, node)
+        return json_response(unmanaged.drain_warnings(view, found.id) + _backups_on(view, found))
     return json_response(unmanaged.all_warnings(view))
+
+
+def _backups_on(view: View, node: Node) -> list[DataWarning]:
+    host, warnings = node.description.hostname, []
+    for volume in sorted(view.all(Volume), key=lambda it: it.name):
+        state = view.get(BackupState, volume.id)
+        if state is not None and (text := places.lost_by_removal(state, volume.name, host)):
+            warnings.append(DataWarning(volume=volume.name, node_id=node.id, hostname=host, text=text, backups=True))
+    return warnings

@@ -166,6 +166,8 @@ class JobRun:
     async def _back_up(self, parts: list[tuple[Part, Restic]], work: Path) -> list[PartResult]:
         with contextlib.closing(_Turn(self.shared.turns, self.step)) as turn:
             await turn.take()
+            if parts[0][0].volume_id != STATE:
+                await self._sources()  # a host that lacks the data, as after a restored state, must begin no repository
             self.step("opening the repository")  # first, so that no container pauses in vain
             listed = [await _open(part, restic) for part, restic in parts]
             if all(any(it.job == self.order.id for it in found) for found in listed):

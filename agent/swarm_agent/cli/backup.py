@@ -83,10 +83,12 @@ def backups(agent: Agent, console: Console, name: str, as_json: bool) -> None:
 
 def _table(found: Json) -> Table:
     table = plain_table("ID", "TIME", "AGE", "CONTENT", "SIZE", "NOTE")
-    for one in found["Snapshots"]:
+    for one in (*found["Snapshots"], *found.get("Elsewhere", ())):
         note = "" if one.get("Series") == found["Series"] else "earlier data of this name"
         if host := one.get("Hostname"):
             note = "; ".join(filter(None, (note, f"only on {host}")))
+        if place := "the off-site copy" if one.get("Offsite") else one.get("Repository"):
+            note = "; ".join(filter(None, (note, f"in {place}")))
         when = jobs.moment(one["Time"]), jobs.age(one["Time"])
         table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
     return table
@@ -100,7 +102,12 @@ def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, n
     The output of a backup command can only go to a new volume, as the file `dump`; `volume dump` prints it.
     """
     request: Json = {"Snapshot": snapshot, "To": to, "Node": node}
-    jobs.refresh(agent, console, name, node)
+    try:
+        jobs.refresh(agent, console, name, node)
+    except CommandError as error:
+        if not snapshot or error.status:
+            raise
+        console.print(f"Warning: {error}", soft_wrap=True)  # the named backup may be in a place that has answered
     plan = agent.json(jobs.path(name, "restore"), {**request, "DryRun": True})
     what, host = jobs.described(plan["Snapshot"]), plan["Hostname"]
     request |= {"Snapshot": plan["Snapshot"]["ID"]}
@@ -124,4 +131,8 @@ def handover(agent: Agent, console: Console, node: str, wait: int) -> None:
         if time.monotonic() > deadline:
             raise CommandError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
         time.sleep(1)
-    console.print(f"no backup depends on {node}")
+    warnings = agent.json(f"/swarm-agent/v1/volume-warnings?node={quote(node, safe='')}")
+    in_folders = [it["Text"] for it in warnings if it.get("Backups")]
+    for text in in_folders:
+        console.print(f"Warning: {text}", soft_wrap=True)
+    console.print(f"no {'other ' if in_folders else ''}backup depends on {node}")

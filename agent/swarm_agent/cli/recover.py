@@ -6,6 +6,7 @@ from urllib.parse import quote
 
 from rich.console import Console
 
+from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.words import counted
 
 from . import backup_jobs as jobs
@@ -17,7 +18,7 @@ from .volume_watch import settled
 
 def add_commands(actions: Commands) -> None:
     parser = add_command(actions, "recover", recover, "restore the volumes of a lost host elsewhere")
-    parser.add_argument("lost", metavar="LOST_NODE", help="a node that is down or was removed")
+    parser.add_argument("lost", metavar="LOST_NODE", help="a node that is down or was removed, or has lost its data")
     parser.add_argument("--node", default="", help="the new owner (default: one that suits each service)")
     parser.add_argument("--empty", action="store_true", help="let volumes without a backup of files start empty")
     parser.add_argument("--yes", action="store_true", help="do not ask")
@@ -26,12 +27,15 @@ def add_commands(actions: Commands) -> None:
 def recover(agent: Agent, console: Console, lost: str, node: str, empty: bool, yes: bool) -> None:
     """Restore all volumes of a host that is lost for good on other hosts, and start their tasks there.
 
+    It asks every place that could have a backup, and takes the newest.
     Switch the lost host off first. All changes since each backup are lost. If the host returns, its data is set aside.
     With --empty, a volume whose backup is a command's output gets it in a second volume, NAME-dump-ID.
     Run the command again if it was interrupted or left volumes behind. It waits until the tasks run.
     """
-    plan = _plan(agent, console, lost, node, empty)
-    if not plan:
+    owned = _read_plan(agent, lost, node)
+    problems = _search(agent, console, owned)
+    plan = [_decided(entry, problems.get(entry["Volume"], ""), empty) for entry in _still_lost(agent, lost, node)]
+    if not owned and not plan:
         console.print(f"{lost} owns no volume")
         return
     for entry in plan:
@@ -49,40 +53,65 @@ def recover(agent: Agent, console: Console, lost: str, node: str, empty: bool, y
             entry["Problem"] = str(error)
             console.print(f"{entry['Volume']}: not recovered: {error}", soft_wrap=True)
     if left := [entry["Volume"] for entry in plan if entry.get("Problem")]:
-        raise CommandError(f"{len(left)} of {counted(len(plan), 'volume')} not recovered: {', '.join(left)}")
+        _advise_empty(console, lost, plan)
+        count = f"{len(left)} of {counted(len(plan), 'volume')}"
+        raise CommandError(f"{count} not recovered: {', '.join(left)}; see {DISASTERS_PAGE}")
     done = "the volumes have new owners"
     if missing := [text for entry in plan for text in entry.get("MissingImages", ())]:
         raise CommandError(f"{done}, but {'; '.join(dict.fromkeys(missing))}")
-    await_tasks(agent, console, [entry["Volume"] for entry in plan], done)
+    await_tasks(agent, console, sorted({entry["Volume"] for entry in (*owned, *plan)}), done)
 
 
 def _read_plan(agent: Agent, lost: str, node: str = "") -> list[Json]:
     return list(agent.json(f"/swarm-agent/v1/recovery/{quote(lost, safe='')}?node={quote(node, safe='')}"))
 
 
-def _plan(agent: Agent, console: Console, lost: str, node: str, empty: bool) -> list[Json]:
-    """The plan, after each new owner has read the repository."""
-    problems = {}
-    for entry in _read_plan(agent, lost, node):
-        if entry["Configured"] and not entry.get("Problem"):
-            try:
-                jobs.refresh(agent, console, entry["Volume"], entry["NodeID"])
-            except CommandError as error:
-                problems[entry["Volume"]] = str(error)
-    plan = _read_plan(agent, lost, node)
-    for entry in plan:
-        problem = entry.get("Problem") or problems.get(entry["Volume"])
-        entry["Problem"] = problem or ("" if empty else _needs_empty(entry))
-    return plan
+def _still_lost(agent: Agent, lost: str, node: str) -> list[Json]:
+    """The restore of an interrupted run may have ended meanwhile, and with it the last trace of a removed node."""
+    try:
+        return _read_plan(agent, lost, node)
+    except CommandError as error:
+        if error.status != 404:
+            raise
+        return []
 
 
-def _needs_empty(entry: Json) -> str:
+def _search(agent: Agent, console: Console, plan: list[Json]) -> dict[str, str]:
+    """Let the cluster look for the backups of all volumes at once. Returns the failures by volume."""
+    started, problems = {}, {}
+    for entry in (it for it in plan if it["Configured"]):
+        name = entry["Volume"]
+        try:
+            started[name] = jobs.start(agent, console, name, "backups/refresh", {"Node": entry["NodeID"]})["Job"]
+        except CommandError as error:
+            problems[name] = str(error)
+    for name, job in started.items():
+        try:
+            problems[name] = jobs.wait(agent, console, name, job).get("Error", "")
+        except CommandError as error:
+            problems[name] = str(error)
+    return problems
+
+
+def _decided(entry: Json, failure: str, empty: bool) -> Json:
+    """The entry with all that stops it as its `Problem`. `NeedsEmpty`: only the lack of a backup does."""
     snapshot = entry.get("Snapshot")
-    if snapshot is None:
-        return "it has no backup of its present data; with --empty, it starts without data"
-    if snapshot["Dump"]:
-        return f"it has only {jobs.described(snapshot)}; with --empty, it starts without data and you load the dump"
-    return ""
+    if entry.get("Intact"):
+        return {**entry, "Problem": ""}
+    problem = failure or entry.get("Problem", "")
+    if problem or empty or (snapshot is not None and not snapshot["Dump"]):
+        return {**entry, "Problem": problem}
+    lack = f"it has only {jobs.described(snapshot)}" if snapshot else "it has no backup of its present data"
+    return {**entry, "Problem": entry.get("Lack") or lack, "NeedsEmpty": True}
+
+
+def _advise_empty(console: Console, lost: str, plan: list[Json]) -> None:
+    """The last advice. It is not given for a volume while a place that may have its backups fails to answer."""
+    for entry in (it for it in plan if it.get("NeedsEmpty")):
+        advice = f"As a last resort, swarmctl volume recover {lost} --empty starts {entry['Volume']} without data."
+        if entry.get("Snapshot"):
+            advice += f" Its dump goes into volume {_dump_volume(entry)}; stop its clients until you have loaded that."
+        console.print(advice, soft_wrap=True)
 
 
 def _dump_volume(entry: Json) -> str:
@@ -93,8 +122,11 @@ def _intent(entry: Json) -> str:
     snapshot = entry.get("Snapshot")
     if entry["Problem"]:
         return f"cannot be recovered: {entry['Problem']}"
+    if entry.get("Intact"):
+        return f"goes to {entry['Hostname']}, which has its data"
     if snapshot is not None and not snapshot["Dump"]:
-        return f"goes to {entry['Hostname']}, from {jobs.described(snapshot)}"
+        place = f" in {entry['Place']}" if entry.get("Place") else ""
+        return f"goes to {entry['Hostname']}, from {jobs.described(snapshot)}{place}"
     beside = f"; {jobs.described(snapshot)} goes into volume {_dump_volume(entry)}" if snapshot else ""
     return f"starts EMPTY on {entry['Hostname']}{beside}"
 
@@ -109,6 +141,11 @@ def _check_still_lost(agent: Agent, lost: str, entry: Json) -> None:
 def _carry_out(agent: Agent, console: Console, lost: str, entry: Json) -> None:
     name, host, snapshot = entry["Volume"], entry["Hostname"], entry.get("Snapshot")
     _check_still_lost(agent, lost, entry)
+    if entry.get("Intact"):
+        adopted = agent.json(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Generation": entry["Generation"]})
+        settled(agent, name, adopted["Generation"])
+        console.print(f"{name}: recovered on {host}")
+        return
     if snapshot is not None:
         request = {"Snapshot": snapshot["ID"], "Node": entry["NodeID"]}
         if not snapshot["Dump"]:

@@ -114,6 +114,7 @@ def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         ("Last backup", _time(it.last_backup)),
         ("Backup problem", it.backup_problem),
         ("Backup warning", it.backup_warning),
+        ("Before a move", it.move_warning),
     ):
         if text:
             table.add_row(f"{title}:", text)
@@ -171,6 +172,8 @@ def move(agent: Agent, console: Console, name: str, node: str, cancel: bool, det
             _await_arrival(agent, console, volume)
         return
     console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
+    if volume.move_warning:
+        console.print(f"warning: {volume.move_warning}", soft_wrap=True)
     if not detach:
         _watch_move(agent, console, name, volume.move)
         _await_arrival(agent, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
@@ -183,6 +186,8 @@ def _await_arrival(agent: Agent, console: Console, volume: VolumeInfo) -> None:
     for other in (it for it in group if it.state == VolumeState.ARRIVING):
         settled(agent, other.name, other.generation)
     console.print(done)
+    for it in (it for it in group if it.backup_warning):
+        console.print(f"warning: volume {it.name}: {it.backup_warning}", soft_wrap=True)
     await_tasks(agent, console, [it.name for it in group], done)
 
 

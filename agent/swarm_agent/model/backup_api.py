@@ -10,6 +10,7 @@
     POST   state-backups                  StatePlanRequest                swarmctl state set, off
 
 A client polls the first path until `Outcomes` has its job. In the first four, NAME may be `_state`.
+If the volume's data is lost, a refresh asks every place that could have a backup. Send one before you rely on a plan.
 """
 
 from __future__ import annotations
@@ -74,6 +75,7 @@ class Backups(Object, frozen=True):
     job: Job | None = None
     outcomes: list[JobOutcome] = always(list)
     snapshots: list[Snapshot] = always(list)
+    elsewhere: list[Snapshot] = []  # what a search has found besides
     listed_at: str = ""
     copies: list[RepositoryCopy] = []
     unstarted: Unstarted | None = None
@@ -112,7 +114,7 @@ class Started(Object, frozen=True):
 
 
 class Recovery(Object, frozen=True):
-    """What a recovery would do with one volume of a lost host. `problem` says why no node can take it."""
+    """What a recovery would do with one volume of a lost host. `problem` says why it cannot be restored."""
 
     volume: str = always(str)
     generation: int = always(int)
@@ -121,5 +123,8 @@ class Recovery(Object, frozen=True):
     configured: bool = always(bool)  # it has a repository
     snapshot: Snapshot | None = None
     problem: str = ""
+    place: str = ""  # where the backup is
+    lack: str = ""  # why no backup can become its files
+    intact: bool = False  # the node has the data itself, so adopt it; `problem` stops the clients of earlier releases
     warnings: list[str] = []
     missing_images: list[str] = []  # one sentence each; the data can come back, but its service cannot start

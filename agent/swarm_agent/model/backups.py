@@ -9,6 +9,8 @@ import enum
 from collections.abc import Iterable
 from typing import ClassVar
 
+from msgspec.structs import replace
+
 from .base import Object, always
 from .objects import Stored
 from .times import SECOND
@@ -51,6 +53,13 @@ class Snapshot(Object, frozen=True):
     # The host whose own disk has it; "" if none does. None: not known. From level 4 on, and only for a folder.
     hostname: str | None = None
     number: int = 0  # above those of all earlier backups in the repository; 0 below level 5
+    offsite: bool = False  # it is in the off-site copy. From level 5 on.
+    repository: str = ""  # the former repository that has it; "" is the present one. From level 5 on.
+
+    @property
+    def is_from_elsewhere(self) -> bool:
+        """Whether it was found outside the volume's present repository."""
+        return self.offsite or bool(self.repository)
 
     @property
     def order(self) -> tuple[int, str]:
@@ -83,7 +92,8 @@ class Job(Object, frozen=True):
     container_id: str = ""  # where a backup's command runs
     snapshot: Snapshot | None = None  # what a restore reads
     to: str = ""  # the new volume that a restore creates; "" replaces this one's data
-    recovery: bool = False  # a restore because the owner is lost
+    recovery: bool = False  # a restore because the owner or its data is lost
+    repository: str = ""  # see Snapshot.repository
     committed: bool = False  # the restored data is the volume's new generation, and the host installs it
     # For a repository in the cluster. These nodes admit the job's host to it.
     holders: list[str] = []  # the other nodes that have a copy
@@ -118,6 +128,62 @@ class RepositoryCopy(Object, frozen=True):
         return snapshot.id[: self.SHORT] in self.snapshots
 
 
+class FormerRepository(Object, frozen=True):
+    """A repository that the labels named earlier. `number` is that of its newest backup."""
+
+    plan: BackupPlan = always(BackupPlan)
+    number: int = 0
+
+
+class SearchPlace(Object, frozen=True):
+    """Where a search looks for backups, and what it has found there. Each host's folder is a place of its own."""
+
+    repository: str = ""
+    offsite: bool = False
+    node_id: str = ""  # the node that reads it
+    hostname: str = ""
+    is_asked: bool = False
+    error: str = ""  # why `snapshots` may lack a newer one
+    snapshots: list[Snapshot] = []  # only those that a recovery may take or name
+
+    @property
+    def is_folder(self) -> bool:
+        return self.repository.startswith("/")
+
+    @property
+    def text(self) -> str:
+        if self.offsite:
+            return "the off-site copy"
+        if self.repository == CLUSTER:
+            return "the hosts' copies"
+        return f"{self.repository} on {self.hostname}" if self.is_folder and self.hostname else self.repository
+
+
+class BackupSearch(Object, frozen=True):
+    """The search for the backups of a volume whose data is lost (manager/backups/search.py)."""
+
+    id: str = always(str)
+    generation: int = 0  # of the volume; the answers hold only for it
+    last: str = ""  # the job of `BackupState.last`; they do not hold after a later backup either
+    is_running: bool = False
+    job: str = ""  # that asks the next place
+    places: list[SearchPlace] = []
+
+    @property
+    def next_place(self) -> SearchPlace | None:
+        return next((place for place in self.places if not place.is_asked), None)
+
+    @property
+    def snapshots(self) -> list[Snapshot]:
+        return [snapshot for place in self.places for snapshot in place.snapshots]
+
+    def answered(self, answer: SearchPlace) -> BackupSearch:
+        """The search with this answer of its next place."""
+        asked = self.next_place
+        places = [replace(answer, is_asked=True) if it is asked else it for it in self.places]
+        return replace(self, job="", places=places)
+
+
 class BackupState(Stored, frozen=True):
     """The backups of one volume, whose id it shares, or of `STATE`. It outlives the service, so that the data can be
     restored. Index: "node_id" (of the job)."""
@@ -138,6 +204,9 @@ class BackupState(Stored, frozen=True):
     outcomes: list[JobOutcome] = []  # of the last few jobs, newest first
     snapshots: list[Snapshot] = []  # newest first
     listed_at: str = ""
+    former: list[FormerRepository] = []  # from level 5 on, like the next two
+    search: BackupSearch | None = None
+    restored_from: str = ""  # the job of the backup that last replaced the volume's data; retention spares it
     # For a repository in the cluster.
     identity: str = ""  # see RepositoryCopy; the first job reports it
     copies: list[RepositoryCopy] = []  # as the nodes last reported them

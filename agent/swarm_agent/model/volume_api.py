@@ -71,6 +71,7 @@ class VolumeInfo(Object, frozen=True):
     last_backup: str = ""  # the time of its data; only in answers to GET, like the next field
     backup_problem: str = ""  # why backups have failed or are overdue
     backup_warning: str = ""  # why the last backup may not bring the data back
+    move_warning: str = ""  # which backups a move would leave behind; also in the answer to a move
     stack: str = ""  # that created it
     data_generation: int = 0  # the generation in which its data began; a restore or an import raises it, a move not
 
@@ -110,6 +111,7 @@ class DataWarning(Object, frozen=True):
     left: bool = always(bool)
     text: str = always(str)
     folder: str = ""  # an anonymous volume beside the managed `volume`
+    backups: bool = False  # it is about the backups of the managed `volume`, in a folder on the node's disk
 
 
 def duration_text(seconds: float) -> str:

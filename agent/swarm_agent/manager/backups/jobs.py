@@ -71,13 +71,13 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
             )
         state = ended(state, tx.now, f"{host} is down")
     try:
-        plans.access(tx, state.plan, volume.name)
+        plans.access(tx, places.plan_of(state, job.repository), volume.name)
     except ValueError as error:
         raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
     if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
         # The host cannot list the backups that stayed on a former owner's disk.
-        job = replace(job, number=1 + max((it.number for it in state.snapshots), default=0))
-    job = keepers.with_peers(tx, state, volume, job)
+        job = replace(job, number=1 + places.highest_number(state))
+    job = keepers.with_peers(tx, places.as_read_by(state, job), volume, job)
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
 
 

@@ -92,6 +92,8 @@ def with_peers(view: Reader, state: BackupState, volume: Volume, job: Job) -> Jo
     if state.plan.repository != CLUSTER:
         return job
     others, holders = [id_ for id_ in _ranked(view, state, volume) if id_ != job.node_id], _up(view, state)
+    if job.repository or (job.action is JobAction.LIST and records.data_is_lost(view, volume)):
+        return replace(job, holders=others, keepers=others)  # a host may have a copy that it has not reported
     return replace(job, holders=[id_ for id_ in others if id_ in holders], keepers=others[:CANDIDATES])
 
 

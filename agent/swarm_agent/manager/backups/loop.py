@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import random
 from functools import partial
 
 from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.backup_messages import BackupReport, JobProgress
 from swarm_agent.model.backups import STATE, BackupState
 from swarm_agent.model.errors import Conflict, NotFound
+from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Service
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volumes import Volume
@@ -20,7 +23,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, jobs, keepers, steps
+from . import cluster_state, jobs, keepers, places, search, steps
 from .cluster_state import subject
 
 log = logging.getLogger(__name__)
@@ -55,7 +58,10 @@ class BackupLoop(SingleLoop):
                 _log(volume, known, await self._store.update(partial(self._advance, volume.id, use)))
         for volume in volumes:
             known, use = self._store.view().get(BackupState, volume.id), uses.get(volume.name)
-            if known is not None and use is not None and steps.is_due(known, now):
+            if known is not None and search.is_running(known):
+                with contextlib.suppress(jobs.HasJob):
+                    await self._store.update(partial(search.proceed, volume=volume, rng=self._rng))
+            elif known is not None and use is not None and steps.is_due(known, now):
                 await self._start(volume.id, use)
             elif known is not None and keepers.needs_copy(self._store.view(), known, volume, now):
                 await self._store.update(partial(jobs.start_copy, volume=volume, rng=self._rng))
@@ -69,6 +75,8 @@ class BackupLoop(SingleLoop):
             return None
         if known is None:
             return tx.create(state)
+        if state.plan.repository != known.plan.repository and levels.current(tx) >= V0_7 and volume_id != STATE:
+            state = places.after_change(known, state)
         progress = self._progress(state)
         state = steps.follow(
             tx, state, volume, None if self._is_early(state, volume, progress) else progress, self._rng

@@ -16,7 +16,7 @@ from swarm_agent.model.volume_messages import DataOrigin
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import spared
+from . import places, spared
 from .cluster_state import subject
 
 
@@ -29,7 +29,7 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
         volume = subject(view, state.id)
         if volume is not None and state.job is not None and not state.job.committed:
             with contextlib.suppress(ValueError):  # a secret is gone, so the loop ends the job
-                part = _part(view, state, state.job, volume)
+                part = _part(view, places.as_read_by(state, state.job), state.job, volume)
                 parts.setdefault(state.job.id, []).append(part)
     if not parts and not view.all(BackupState):
         return None
@@ -46,7 +46,7 @@ def _part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
         job=replace(job, step=""),
         plan=state.plan,
         access=access,
-        spared=spared.of_deployments(view, volume.name),
+        spared=spared.of_volume(view, state, volume.name),
         mirroring=_mirroring(view, state, job) if state.plan.repository == CLUSTER else None,
     )
 

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.model.backups import MAX_LISTED, BackupState, Snapshot, newest_first
+from swarm_agent.model.backups import MAX_LISTED, BackupPlan, BackupState, FormerRepository, Job, Snapshot, newest_first
+from swarm_agent.model.words import counted
+
+MAX_FORMER = 3  # repositories
 
 
 def is_elsewhere(snapshot: Snapshot, hostname: str) -> bool:
@@ -14,7 +17,9 @@ def is_elsewhere(snapshot: Snapshot, hostname: str) -> bool:
 
 def may_be_missing(state: BackupState, hostname: str) -> bool:
     """Whether the repository has held no backups as this host sees it."""
-    return state.last is None or all(is_elsewhere(it, hostname) for it in (state.last, *state.snapshots))
+    if state.last is None or state.last.is_from_elsewhere:
+        return True
+    return all(is_elsewhere(it, hostname) for it in (state.last, *state.snapshots))
 
 
 def is_unplaced(state: BackupState) -> bool:
@@ -40,4 +45,57 @@ def warning(state: BackupState, owner: str) -> str:
         return ""
     if state.last.hostname == owner:
         return f"the last backup is in a folder on the disk of {owner}, and would be lost with that host"
-    return f"the last backup stayed in a folder on the disk of {state.last.hostname}; only that host can restore it"
+    stayed = f"the last backup stayed in a folder on the disk of {state.last.hostname}"
+    return f"{stayed}; only that host can restore it, so make a new one"
+
+
+def left_by_move(state: BackupState, name: str, hostname: str) -> str:
+    """Which backups a move of the volume from this host leaves behind; "" if none."""
+    if not (kept := _on_disk(state, name, hostname)):
+        return ""
+    return f"{kept}, and no move takes them along; back it up on its new host with swarmctl volume backup {name}"
+
+
+def lost_by_removal(state: BackupState, name: str, hostname: str) -> str:
+    """Which backups go with this host; "" if none."""
+    if not (kept := _on_disk(state, name, hostname)):
+        return ""
+    has_others = any(it.series == state.series and it.hostname != hostname for it in state.snapshots)
+    advice = "" if has_others else f"; it has no others, so back it up on another host: swarmctl volume backup {name}"
+    return f"{kept}; they stay there, and are lost if the host is removed{advice}"
+
+
+def _on_disk(state: BackupState, name: str, hostname: str) -> str:
+    count = sum(it.hostname == hostname for it in state.snapshots)
+    folder = f"{state.plan.repository}/{name}"
+    return f"volume {name} has {counted(count, 'backup')} in {folder} on the disk of {hostname}" if count else ""
+
+
+# --- former repositories ---------------------------------------------------------------------------------------------
+
+
+def after_change(before: BackupState, state: BackupState) -> BackupState:
+    """The state after its labels have named another repository. It remembers the former ones, the latest first."""
+    has_backups = bool(before.snapshots or before.last)
+    left = [FormerRepository(plan=before.plan, number=highest_number(before))] if has_backups else []
+    former = [it for it in (*left, *before.former) if it.plan.repository != state.plan.repository]
+    return replace(state, former=former[:MAX_FORMER], search=None)
+
+
+def highest_number(state: BackupState) -> int:
+    """Numbers go on from one repository to the next, so that a search can compare their backups."""
+    known: list[Snapshot] = [*state.snapshots, *(state.search.snapshots if state.search else ())]
+    known += [state.last] if state.last is not None else []
+    return max([it.number for it in known] + [it.number for it in state.former], default=0)
+
+
+def plan_of(state: BackupState, repository: str) -> BackupPlan:
+    """The plan that names this former repository; for "", the present one."""
+    return next((it.plan for it in state.former if it.plan.repository == repository), state.plan)
+
+
+def as_read_by(state: BackupState, job: Job) -> BackupState:
+    """The state as a job on a former repository must see it."""
+    if not job.repository:
+        return state
+    return replace(state, plan=plan_of(state, job.repository), identity="", copies=[], last=None)

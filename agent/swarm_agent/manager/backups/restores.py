@@ -7,13 +7,14 @@ import random
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.lookup import candidates, find
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
-from swarm_agent.manager.volumes import listing, records, targets
-from swarm_agent.model.backup_api import Recovery, Started, VolumeRestoreRequest
-from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction, Snapshot
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backup_api import Started, VolumeRestoreRequest
+from swarm_agent.model.backups import BackupState, Job, JobAction, Snapshot
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume_labels import NAME
@@ -22,7 +23,7 @@ from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import comeback, jobs, keepers, places
+from . import findings, jobs, keepers, places, recovery
 
 MIN_PREFIX = 4  # characters of a backup's id
 
@@ -30,7 +31,7 @@ MIN_PREFIX = 4  # characters of a backup's id
 def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
     """Check a restore, and start it unless it is a dry run. Raises BadRequest, NotFound, Conflict."""
     state = jobs.state_of(tx, volume)
-    snapshot = _chosen(volume, state, request.snapshot)
+    snapshot = _chosen(tx, volume, state, request)
     if request.to:
         _check_new_name(tx, request.to)
         node = reader(tx, volume, request.node)
@@ -47,32 +48,42 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
     if request.dry_run:
         return answer
     job = Job(id=new_id(rng), action=JobAction.RESTORE, node_id=node.id, started_at=tx.now, snapshot=snapshot)
-    jobs.begin(tx, volume, replace(job, to=request.to, recovery=not request.to and jobs.is_lost(tx, volume.node_id)))
+    is_recovery = not request.to and records.data_is_lost(tx, volume)
+    jobs.begin(tx, volume, replace(job, to=request.to, recovery=is_recovery, repository=snapshot.repository))
     return replace(answer, job=job.id)
 
 
-def commit(tx: Tx, volume: Volume, job: Job, rng: random.Random) -> Job:
+def commit(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
     """Make the restored folder the data of its volume. Raises ClusterError before it writes anything."""
     if job.to:
         _check_new_name(tx, job.to)
-    elif job.recovery and not jobs.is_lost(tx, volume.node_id):
+    elif job.recovery and not records.data_is_lost(tx, volume):
         raise Conflict(f"{volume.hostname} is back, and its data is newer than the backup")
-    elif _is_outdated(tx, volume):
+    elif _is_outdated(tx, volume, job):
         raise Conflict(f"a host has newer data of volume {volume.name} than the cluster knew; see swarmctl volume ls")
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
-    return replace(job, committed=True, generation=new.generation, step="replacing the data")
+    if job.snapshot is not None and not job.to and levels.current(tx) >= V0_7:
+        state = replace(state, restored_from=job.snapshot.job)
+    return replace(state, job=replace(job, committed=True, generation=new.generation, step="replacing the data"))
 
 
-def _is_outdated(view: Reader, volume: Volume) -> bool:
+def _is_outdated(view: Reader, volume: Volume, job: Job) -> bool:
     """A snapshot of the cluster's state can bring back a job that has ended long ago."""
+    known = max(volume.generation, job.snapshot.generation - 1 if job.recovery and job.snapshot else 0)
     markers = (records.marker_of(found, volume) for found in records.found_anywhere(view, volume.name).values())
-    return any(marker is not None and marker.generation > volume.generation for marker in markers)
+    return any(marker is not None and marker.generation > known for marker in markers)
+
+
+def after_recovery(state: BackupState, job: Job, now: str) -> BackupState:
+    """The state with a backup that is due at once, if one was missed or the volume's own repository lacks the data."""
+    is_owed = state.failure is not None or (job.snapshot is not None and job.snapshot.is_from_elsewhere)
+    return replace(state, retry_at=now, failures=0) if job.recovery and is_owed else state
 
 
 def reader(view: Reader, volume: Volume, term: str) -> Node:
     """The node that reads the volume's repository: the one named, else the owner, a keeper or any. Raises Conflict."""
     if term:
-        return _ready(view, term)
+        return recovery.ready_node(view, term)
     owner = view.get(Node, volume.node_id)
     state = view.get(BackupState, volume.id)
     keeper = view.get(Node, keepers.best_holder(view, state, volume)) if state is not None else None
@@ -82,24 +93,24 @@ def reader(view: Reader, volume: Volume, term: str) -> Node:
     raise Conflict("all nodes are down")
 
 
-def _ready(view: Reader, term: str) -> Node:
-    node = find(view, Node, term)
-    if node_is_lost(node):
-        raise Conflict(f"node {term} is down")
-    return node
-
-
-def _chosen(volume: Volume, state: BackupState, term: str) -> Snapshot:
-    hint = f"see swarmctl volume backups {volume.name}"
+def _chosen(view: Reader, volume: Volume, state: BackupState, request: VolumeRestoreRequest) -> Snapshot:
+    hint, term = f"see swarmctl volume backups {volume.name}", request.snapshot
+    listed = list(state.snapshots)
+    searched = []
+    if findings.current(view, state, volume) is not None:  # those of the chosen node first, so that it can read them
+        node_id = recovery.ready_node(view, request.node).id if request.node else ""
+        searched = findings.readable(view, state, volume, node_id) + findings.readable(view, state, volume)
+    elif state.last is not None and state.last.repository:
+        listed.append(state.last)
     if not term:
-        if (newest := jobs.newest(state)) is None:
-            others = "only backups of earlier data under its name; name one" if state.snapshots else "no backup"
+        if (newest := findings.newest(state, volume, searched or listed)) is None:
+            others = "only backups of earlier data under its name; name one" if searched or listed else "no backup"
             raise NotFound(f"volume {volume.name} has {others}; {hint}")
         return newest
-    found = [it for it in state.snapshots if it.id.startswith(term)]
+    found = [it for it in (*searched, *listed) if it.id.startswith(term)]
     if not found:
         raise NotFound(f"volume {volume.name} has no backup {term}; {hint}")
-    if len(found) > 1 or len(term) < MIN_PREFIX:
+    if len({it.id for it in found}) > 1 or len(term) < MIN_PREFIX:
         raise BadRequest(f"{term} is too short to name one backup; {hint}")
     return found[0]
 
@@ -132,123 +143,29 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
             if changed
             else f"a restore replaces the data of volume {volume.name}; consent with ReplaceGeneration"
         )
-    if jobs.is_lost(tx, volume.node_id):
-        return find(tx, Node, _target(tx, volume, request.node, targets.Room(tx, parse_rfc3339(tx.now)), {}))
-    node = _ready(tx, request.node or volume.node_id)
+    if records.data_is_lost(tx, volume):
+        wanted = recovery.ready_node(tx, request.node).id if request.node else ""
+        return recovery.ready_node(tx, recovery.NewOwners(tx, parse_rfc3339(tx.now)).choose(volume, wanted))
+    node = recovery.ready_node(tx, request.node or volume.node_id)
     if node.id != volume.node_id:
         raise Conflict(f"volume {volume.name} is restored on its owner, {volume.hostname}; move it first, or use --to")
     return node
 
 
 def _warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapshot) -> list[str]:
-    found = _missing(state)
-    if snapshot.series != state.series:
+    found = []
+    if findings.newest(state, volume, [snapshot]) is None:
         found.append("this backup holds earlier data of that name, possibly from another cluster")
     if jobs.is_lost(view, volume.node_id):
         found.append(f"{volume.hostname} must be switched off: if it is only cut off, its task still runs")
-        found += _copies(view, volume)
-    elif others := [it.name for it in _group(view, volume) if it.id != volume.id]:
+    elif others := [it.name for it in recovery.group_of(view, volume) if it.id != volume.id]:
         found.append(f"the other volumes of its tasks keep their present data: {', '.join(others)}")
-    return found
+    return found + (recovery.doubts(view, volume, snapshot) if records.data_is_lost(view, volume) else _missing(state))
 
 
-def _copies(view: Reader, volume: Volume) -> list[str]:
-    """The source of a recent move may still have data that is newer than any backup."""
-    copies = listing.describe(view, volume).copies
-    hosts = sorted({it.hostname for it in copies if not jobs.is_lost(view, it.node_id)})
-    return [f"{host} has a copy that may be newer; see swarmctl volume inspect {volume.name}" for host in hosts]
-
-
-def _missing(state: BackupState | None) -> list[str]:
+def _missing(state: BackupState) -> list[str]:
     """A folder that hosts do not share can hold only some of the backups."""
-    if state is None or state.last is None or any(it.id == state.last.id for it in state.snapshots):
+    last = state.last
+    if last is None or last.is_from_elsewhere or any(it.id == last.id for it in state.snapshots):
         return []
-    return [f"the repository lacks the last backup, of {state.last.time[:19]}Z; another host may see other content"]
-
-
-# --- after a host is lost --------------------------------------------------------------------------------------------
-
-
-def recovery(view: Reader, lost: str, target: str, now: int) -> list[Recovery]:
-    """What would happen to each volume of a lost or removed node. Raises NotFound, Conflict."""
-    owned = _owned_by_lost(view, lost)
-    if target:
-        _ready(view, target)
-    placed: dict[str, str] = {}
-    found, room = [], targets.Room(view, now)
-    for volume in owned:
-        state = view.get(BackupState, volume.id)
-        snapshot = jobs.newest(state) if state is not None else None
-        entry = Recovery(
-            volume=volume.name,
-            generation=volume.generation,
-            configured=state is not None,
-            snapshot=snapshot,
-            missing_images=comeback.missing_images(view, volume),
-        )
-        try:
-            placed[volume.id] = _target(view, volume, target, room, placed)
-        except Conflict as error:
-            found.append(replace(entry, problem=str(error)))
-            continue
-        node_id, host = placed[volume.id], records.hostname(view, placed[volume.id])
-        usable = jobs.newest(state, host) if state is not None else None
-        warnings = _missing(state) + _out_of_step(view, volume, usable) + _copies(view, volume)
-        if usable is None and state is not None and state.plan.repository == CLUSTER:
-            down = [it for it in view.all(Node) if node_is_lost(it) and it.id != volume.node_id]
-            warnings += [f"{it.description.hostname} is down and may keep its backups" for it in down]
-        if snapshot is not None and snapshot != usable:
-            warnings.append(
-                f"its newest backup, of {snapshot.time[:19]}Z, is only on the disk of {snapshot.hostname}; "
-                "if that host is up, choose it with --node"
-            )
-        found.append(replace(entry, node_id=node_id, hostname=host, snapshot=usable, warnings=warnings))
-    return found
-
-
-def _owned_by_lost(view: Reader, term: str) -> list[Volume]:
-    """A removed node is known only by its volumes' records, and a new host may have taken its name."""
-    nodes = candidates(view, Node, term)
-    ids = {term, *(node.id for node in nodes)}
-    owned = [it for it in view.all(Volume) if it.node_id and (it.node_id in ids or it.hostname == term)]
-    lost = sorted((it for it in owned if jobs.is_lost(view, it.node_id)), key=lambda it: it.name)
-    if not lost and not nodes:
-        raise NotFound(f"node {term} not found, and no volume names it as its owner")
-    if not lost and not any(map(node_is_lost, nodes)):
-        raise Conflict(f"node {term} is not down; move its volumes with swarmctl volume move, which loses nothing")
-    return lost
-
-
-def _out_of_step(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
-    states = ((it, view.get(BackupState, it.id)) for it in _group(view, volume))
-    others = [(it.name, jobs.newest(state)) for it, state in states if state is not None]
-    apart = [name for name, theirs in others if snapshot and theirs and theirs.job != snapshot.job]
-    return [f"it was not saved at the same instant as {', '.join(apart)}"] if apart else []
-
-
-def _group(view: Reader, volume: Volume) -> list[Volume]:
-    return targets.group_of(view, records.usage(view), volume)
-
-
-def _target(view: Reader, volume: Volume, term: str, room: targets.Room, placed: dict[str, str]) -> str:
-    """The new owner of a lost volume: a node where its tasks can run, beside the rest of its group. `placed` has the
-    nodes that were chosen for other volumes, by volume id. Raises Conflict."""
-    group = _group(view, volume)
-    tasks = targets.tasks_of(view, records.usage(view), [it.name for it in group])
-    homes = [placed.get(it.id) or _next_owner(view, it) for it in group if it.id != volume.id]
-    home = next((it for it in homes if not jobs.is_lost(view, it)), "")
-    node_id = _ready(view, term).id if term else home or room.choose(tasks, without=[volume.node_id])
-    if not node_id or jobs.is_lost(view, node_id):
-        raise Conflict(room.no_target(tasks, volume.node_id))
-    if home and node_id != home:
-        raise Conflict(f"volume {volume.name} must join its tasks' other volumes on {records.hostname(view, home)}")
-    if not home:
-        if refusal := room.refusal(tasks, node_id):
-            raise Conflict(f"{records.hostname(view, node_id)} cannot run the tasks of {volume.name}: {refusal}")
-        room.charge(tasks, node_id)
-    return node_id
-
-
-def _next_owner(view: Reader, volume: Volume) -> str:
-    state = view.get(BackupState, volume.id)
-    return state.job.node_id if state is not None and state.job is not None and state.job.recovery else volume.node_id
+    return [f"the repository lacks the last backup, of {last.time[:19]}Z; another host may see other content"]

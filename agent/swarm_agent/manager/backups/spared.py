@@ -1,9 +1,15 @@
-"""The backups that deployments have made and a rollback may need. `swarm.backup.keep` does not remove them."""
+"""The backups that `swarm.backup.keep` does not remove: those that a rollback may need, and the one last restored."""
 
 from __future__ import annotations
 
+from swarm_agent.model.backups import BackupState
 from swarm_agent.model.deployments import Deployment, DeploymentResult
 from swarm_agent.store.view import Reader
+
+
+def of_volume(view: Reader, state: BackupState, volume: str) -> list[str]:
+    """The jobs of all spared backups."""
+    return sorted({*of_deployments(view, volume), state.restored_from} - {""})
 
 
 def of_deployments(view: Reader, volume: str) -> list[str]:

@@ -30,7 +30,7 @@ from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, jobs, places, restores
+from . import cluster_state, jobs, places, restores, search
 from .health import due_after
 
 DOWN_FOR = 60.0
@@ -102,7 +102,7 @@ def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
     if volume.generation != job.generation and job.action is not JobAction.LIST and not job.to:
         return "the volume was moved or replaced meanwhile"
     try:
-        plans.access(tx, state.plan, volume.name)
+        plans.access(tx, places.plan_of(state, job.repository), volume.name)
     except ValueError as error:
         return str(error)
     return _gone(tx, job, tx.now)
@@ -122,10 +122,12 @@ def _finished(
     error = _text(result.error)
     if job.action is JobAction.COPY:
         return jobs.ended(state, tx.now, error or _text(result.copy_error))
-    if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity):
+    listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _checked(tx, it))]
+    if result.snapshots is not None and not error:
+        state = search.answered(state, volume, job, listed, replace(result, copy_error=_text(result.copy_error)))
+    if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity) and not job.repository:
         state = replace(state, identity=result.identity)
-    if result.snapshots is not None:
-        listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(tx, it))]
+    if result.snapshots is not None and not job.repository:
         state = _with_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
     if job.action is JobAction.BACKUP:
         written = _checked(tx, result.snapshot) if result.snapshot is not None else None
@@ -135,7 +137,7 @@ def _finished(
         return _uncopied(state, records.hostname(tx, job.node_id), result) if written and is_alone else state
     if job.action is JobAction.RESTORE and not error:
         try:
-            return replace(state, job=restores.commit(tx, volume, job, rng))
+            return restores.commit(tx, state, volume, job, rng)
         except ClusterError as refusal:
             error = str(refusal)
     return jobs.ended(state, tx.now, error)
@@ -167,7 +169,7 @@ def _installing(tx: Tx, state: BackupState, job: Job, target: Volume | None) -> 
     if target is not None and target.generation == job.generation and target.state is VolumeState.READY:
         if job.snapshot is not None and not job.to:
             state = replace(state, last=replace(job.snapshot, series=state.series, generation=job.generation))
-        return jobs.ended(state, tx.now)
+        return jobs.ended(restores.after_recovery(state, job, tx.now), tx.now)
     if target is not None and (failure := target.failed_arrival) is not None and failure.generation == job.generation:
         back = target.generation > job.generation
         then = f"volume {target.name} goes back to its former data" if back else "it keeps trying"
@@ -189,7 +191,8 @@ def _checked(view: Reader, snapshot: Snapshot) -> Snapshot | None:
         return None
     number = snapshot.number if levels.current(view) >= V0_7 else 0
     try:
-        return replace(snapshot, hostname=None, number=number, time=rfc3339(parse_rfc3339(snapshot.time)))
+        time = rfc3339(parse_rfc3339(snapshot.time))
+        return replace(snapshot, hostname=None, offsite=False, repository="", number=number, time=time)
     except (ValueError, OverflowError, OSError):
         return None
 

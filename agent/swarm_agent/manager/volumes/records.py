@@ -77,6 +77,17 @@ def holds(found: Found | None, volume: Volume, *states: MarkerState) -> bool:
     return found.exists and marker.generation == volume.generation and marker.state in states
 
 
+def data_is_lost(view: Reader, volume: Volume) -> bool:
+    """Whether the owner is down or was removed, or reports that the data has vanished."""
+    if not volume.node_id:
+        return False
+    if node_is_lost(view.get(Node, volume.node_id)):
+        return True
+    if volume.state is not VolumeState.READY or volume.move or view.get(HostVolumes, volume.node_id) is None:
+        return False
+    return not holds(found_on(view, volume.node_id, volume.name), volume, MarkerState.OPEN, MarkerState.SEALED)
+
+
 def measured(found: Found | None) -> str:
     """A copy's size and last change, for messages."""
     changed = f", changed {found.changed_at[:19].replace('T', ' ')} UTC" if found and found.changed_at else ""
@@ -123,7 +134,8 @@ def with_new_data(tx: Tx, volume: Volume, node_id: str, origin: DataOrigin, copy
     """The record with its next generation. It is above all markers and backups, which a restored store may lack."""
     seen = [it.marker.generation for it in found_anywhere(tx, volume.name).values() if it.marker is not None]
     if (backups := tx.get(BackupState, volume.id)) is not None:
-        seen += [it.generation for it in backups.snapshots if it.series == backups.series]
+        known = [*backups.snapshots, *(backups.search.snapshots if backups.search is not None else ())]
+        seen += [it.generation for it in known if it.series == backups.series or it.series.startswith(volume.id)]
     generation = max([volume.generation, *seen]) + 1
     return replace(
         volume,

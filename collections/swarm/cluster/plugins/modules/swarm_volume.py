@@ -3,13 +3,13 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Moves, adopts, releases or removes a managed volume."""
+"""Moves, adopts, recovers, releases or removes a managed volume."""
 
 from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_volume
-short_description: Move, adopt, release or remove a managed volume
+short_description: Move, adopt, recover, release or remove a managed volume
 description:
   - Declares which node has a managed volume. It runs on a manager.
   - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first, or set
@@ -32,13 +32,25 @@ options:
         part of a move.
       - V(released) ends the management and keeps the data. V(absent) deletes the data. Both are refused while a
         service needs the volume.
+      - V(recovered), from 0.7.0 on, restores the newest backup if the owner is down or was removed, or if the data has
+        vanished from it. Switch a lost owner off first. The cluster asks every place that could have a backup, also in
+        check mode. If a running host has the data itself, that is adopted instead. Any other volume stays as it is.
     type: str
-    choices: [present, released, absent]
+    choices: [present, recovered, released, absent]
     default: present
   node:
     description:
       - Hostname or ID of the node that should own the volume. If omitted, the volume stays where it is.
+      - With O(state=recovered), the new owner of a lost volume. If omitted, the leader chooses one that can read the
+        newest backup.
     type: str
+  empty:
+    description:
+      - With O(state=recovered), whether a volume starts without data if it has no backup of its files. Its newest dump
+        then goes into a second volume, for you to load. Otherwise the module fails, and the tasks keep waiting.
+    type: bool
+    default: false
+    version_added: 0.7.0
   adopt:
     description:
       - Whether to take the data that O(node) has under this name, if the volume is not managed or has no owner
@@ -51,9 +63,9 @@ options:
     type: str
   wait:
     description:
-      - Whether to wait until the change is complete. After a move or an adoption, that is when the volume's tasks
-        run. A task that fails or is late fails the module. One that waits for a user, as for another volume, gives a
-        warning.
+      - Whether to wait until the change is complete. After a move, an adoption or a recovery, that is when the
+        volume's tasks run. A task that fails or is late fails the module. One that waits for a user, as for another
+        volume, gives a warning. A recovery always waits for the backup's download.
     type: bool
     default: true
   wait_timeout:
@@ -78,6 +90,11 @@ EXAMPLES = r"""
     node: host3
     adopt: true
 
+- name: Bring the database back after its host was lost
+  swarm.cluster.swarm_volume:
+    name: shop_data
+    state: recovered
+
 - name: Delete a volume with its data
   swarm.cluster.swarm_volume:
     name: trial_data
@@ -90,6 +107,35 @@ volume:
   type: dict
   returned: success
   sample: {name: shop_data, state: ready, node: host2, size: 48234496, services: [shop_db]}
+recovery:
+  description: What the recovery did, or in check mode would do. Empty if the volume needed none.
+  type: dict
+  returned: success with O(state=recovered)
+  version_added: 0.7.0
+  contains:
+    action:
+      description: V(restore), V(adopt) or V(empty).
+      type: str
+    lost:
+      description: Hostname of the former owner.
+      type: str
+    node:
+      description: Hostname of the new owner.
+      type: str
+    node_id:
+      description: ID of the new owner.
+      type: str
+    backup:
+      description: The backup, with its C(age) in seconds and its C(size) in bytes. Empty if none is used.
+      type: dict
+      sample: {id: 4f1c9a07, time: "2026-03-02T03:00:04Z", age: 25200, dump: false, size: 4823, place: /mnt/backups}
+    dump_volume:
+      description: The volume that gets a dump as the file C(dump), or an empty text.
+      type: str
+    missing_images:
+      description: One sentence for each service whose image is lost. The module then does not wait for the tasks.
+      type: list
+      elements: str
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -101,7 +147,7 @@ actions:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import volume_recovery, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
@@ -115,6 +161,7 @@ class ManagedVolume(Declaration):
         super().__init__(module)
         self.name = module.params["name"]
         self.path = f"{volumes.PATH}/{self.name}"
+        self.recovery: Json = {}
 
     def find(self) -> Json | None:
         """The volume with exactly this name. In check mode, the cluster may not exist yet."""
@@ -141,6 +188,35 @@ class ManagedVolume(Declaration):
             if self.actions or (volume and volume["State"] in PASSING):
                 self._await_tasks(settled)
 
+    def recovered(self) -> None:
+        """Give a volume whose data is lost a new owner and its newest data."""
+        self.guard_cluster(self.params["cluster_id"])
+        if self.check and self.find() is None:
+            self.warnings.append(f"volume {self.name} does not exist yet, so nothing was checked")
+            return
+        volume = self._existing()
+        is_unfinished = volume["State"] in (*volume_recovery.LOST, "arriving")
+        if volume["State"] in volume_recovery.LOST:
+            self._recover(volume)
+        if is_unfinished and self.params["wait"] and not self.check:
+            self._check_place(settled := self._settled(), None)
+            if not self.recovery.get("missing_images"):
+                self._await_tasks(settled)
+
+    def _recover(self, volume: Json) -> None:
+        recovery = volume_recovery.VolumeRecovery(self.client, volume, self.params["node"] or "", self.wait_timeout)
+        recovery.await_earlier()
+        if self._existing()["State"] not in volume_recovery.LOST:
+            return
+        entry = recovery.plan(self.params["empty"])
+        self.recovery = recovery.summary(entry)
+        self.warnings += [f"volume {self.name}: {text}" for text in entry.get("Warnings", ())]
+        self.warnings += self.recovery["missing_images"]
+        action = volume_recovery.described(self.name, self.recovery)
+        self.note(action, {"node": volume["Hostname"]}, {"node": entry["Hostname"]})
+        if not self.check:
+            recovery.carry_out(entry)
+
     def released(self) -> None:
         """End the management."""
         self._remove("released", "releasing", keep_data=1)
@@ -152,7 +228,8 @@ class ManagedVolume(Declaration):
     def result(self) -> Json:
         """Return the volume's final state."""
         volume = self.find()
-        return {"volume": volumes.summary(self.client, volume) if volume else {}}
+        recovery = {"recovery": self.recovery} if self.params["state"] == "recovered" else {}
+        return {"volume": volumes.summary(self.client, volume) if volume else {}, **recovery}
 
     def _node(self) -> Json | None:
         name = self.params["node"]
@@ -191,6 +268,7 @@ class ManagedVolume(Declaration):
             raise ClientError(f"{volumes.volume_status(volume).rstrip('.')}. It cannot move.{hint}")
         source, target = volume["Hostname"], node["hostname"]
         self.note(f"moved volume {self.name} from {source} to {target}", {"node": source}, {"node": target})
+        self.warnings += filter(None, [volume.get("MoveWarning")])
         if not self.check:
             self.client.post(f"{self.path}/move", {"Node": node["id"]})
 
@@ -237,9 +315,10 @@ def main() -> None:
         argument_spec={
             **CONNECTION_SPEC,
             "name": {"type": "str", "required": True},
-            "state": {"type": "str", "choices": ["present", "released", "absent"], "default": "present"},
+            "state": {"type": "str", "choices": ["present", "recovered", "released", "absent"], "default": "present"},
             "node": {"type": "str"},
             "adopt": {"type": "bool", "default": False},
+            "empty": {"type": "bool", "default": False},
             "cluster_id": {"type": "str"},
             "wait": {"type": "bool", "default": True},
             "wait_timeout": {"type": "int", "default": 3600},
@@ -247,6 +326,11 @@ def main() -> None:
         required_if=[("adopt", True, ("node",))],
         supports_check_mode=True,
     )
+    is_recovery = module.params["state"] == "recovered"
+    if module.params["empty"] and not is_recovery:
+        module.fail_json(msg="empty needs state: recovered")
+    if module.params["adopt"] and is_recovery:
+        module.fail_json(msg="adopt has no effect with state: recovered, which adopts intact data by itself")
     volume = ManagedVolume(module)
     run_and_exit(module, volume, getattr(volume, module.params["state"]))
 

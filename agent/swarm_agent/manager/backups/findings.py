@@ -1,0 +1,120 @@
+"""Chooses among the backups that a search has found, and says which places it asked. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backups import BackupSearch, BackupState, SearchPlace, Snapshot, newest_first
+from swarm_agent.model.disasters import DISASTERS_PAGE
+from swarm_agent.model.objects import Node
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.view import Reader
+
+from . import places
+
+
+def current(view: Reader, state: BackupState, volume: Volume) -> BackupSearch | None:
+    """The finished search for the data that is lost now."""
+    search = state.search
+    if search is None or search.is_running or not records.data_is_lost(view, volume):
+        return None
+    is_current = search.generation == volume.generation and search.last == (state.last.job if state.last else "")
+    return search if is_current else None
+
+
+def readable(view: Reader, state: BackupState, volume: Volume, node_id: str = "") -> list[Snapshot]:
+    """The backups that this node can restore, or any node that is up. Without a search, the stored list counts."""
+    nodes = [it for it in view.all(Node) if not node_is_lost(it) and node_id in ("", it.id)]
+    if (search := current(view, state, volume)) is None:
+        hosts = {None, "", *(it.description.hostname for it in nodes)}
+        return [it for it in state.snapshots if it.hostname in hosts]
+    ids = {it.id for it in nodes}
+    return [it for place in search.places if not place.is_folder or place.node_id in ids for it in place.snapshots]
+
+
+def unlisted(view: Reader, state: BackupState, volume: Volume) -> list[Snapshot]:
+    """What the search has found in other repositories than the volume's own."""
+    jobs = {it.job for it in state.snapshots}
+    return newest_first({it.id: it for it in readable(view, state, volume) if it.job not in jobs}.values())
+
+
+def newest(state: BackupState, volume: Volume, snapshots: Iterable[Snapshot]) -> Snapshot | None:
+    """The newest backup of the volume's present data; of equal ones, the first."""
+    own = [it for it in snapshots if _is_own(state, volume, it)]
+    return max(own, key=lambda it: _rank(state, it), default=None)
+
+
+def _is_own(state: BackupState, volume: Volume, snapshot: Snapshot) -> bool:
+    """A restored state does not know that the volume has started empty since, and so has begun a later series."""
+    if snapshot.series == state.series or (state.last is not None and snapshot.job == state.last.job):
+        return True
+    volume_id, _, emptied = snapshot.series.rpartition("-")
+    return volume_id == volume.id and emptied.isdecimal() and int(emptied) > volume.generation
+
+
+def _rank(state: BackupState, snapshot: Snapshot) -> tuple[int, tuple[int, str]]:
+    """A lost host may have finished a backup late, but that one has an older generation. A restored backup counts as
+    one of the generation that it became."""
+    is_last = state.last is not None and snapshot.job == state.last.job
+    return state.last.generation if state.last is not None and is_last else snapshot.generation, snapshot.order
+
+
+def worth_storing(state: BackupState, volume: Volume, listed: list[Snapshot]) -> list[Snapshot]:
+    """The few backups of one place that a recovery may take or name."""
+    files = [it for it in listed if not it.dump]
+    others = [it for it in listed if not _is_own(state, volume, it)]
+    chosen = (newest(state, volume, listed), newest(state, volume, files), *newest_first(others)[:1])
+    return newest_first({it.id: it for it in chosen if it is not None}.values())
+
+
+def newest_foreign(state: BackupState, volume: Volume, snapshots: Iterable[Snapshot]) -> Snapshot | None:
+    """The newest backup of other data under the volume's name, such as that of another cluster."""
+    return next((it for it in newest_first(snapshots) if not _is_own(state, volume, it)), None)
+
+
+def is_older_than_last(state: BackupState, snapshot: Snapshot | None) -> bool:
+    if state.last is None or snapshot is None:
+        return state.last is not None
+    return snapshot.job != state.last.job and _rank(state, snapshot) <= _rank(state, state.last)
+
+
+def unanswered(search: BackupSearch) -> list[str]:
+    return [f"{place.text} did not answer in full: {place.error}" for place in search.places if place.error]
+
+
+def doubt(state: BackupState, volume: Volume, search: BackupSearch) -> str:
+    """Why no recovery may rest on this search; "" if one may.
+
+    A place that did not answer may have the newest backup. It is passed over only if the others have the last backup
+    that the cluster knows of, or a later one."""
+    failures = unanswered(search)
+    found = newest(state, volume, (it for place in search.places for it in place.snapshots))
+    is_enough = found is not None and not found.repository and not is_older_than_last(state, found)
+    if not failures or is_enough:
+        return ""
+    way = "repair it and try again"
+    if found is not None:
+        way += f", or restore the backup {how_to_restore(volume, found)}"
+    return f"{'; '.join(failures)}. That may hide the newest backup: {way}; see {DISASTERS_PAGE}"
+
+
+def how_to_restore(volume: Volume, snapshot: Snapshot) -> str:
+    options = " --to NEW_VOLUME" * snapshot.dump + (f" --node {snapshot.hostname}" if snapshot.hostname else "")
+    return f"of {snapshot.time[:19]}Z (swarmctl volume restore {volume.name} {snapshot.id[:8]}{options})"
+
+
+def asked(search: BackupSearch) -> str:
+    """The places of a search, for a message."""
+    hosts: dict[str, list[str]] = {}
+    for place in search.places:
+        hosts.setdefault(replace(place, hostname="").text, []).extend([place.hostname] * place.is_folder)
+    return ", ".join(f"{text} on {' and '.join(names)}" if names else text for text, names in hosts.items())
+
+
+def place_of(state: BackupState, snapshot: Snapshot) -> str:
+    repository = places.plan_of(state, snapshot.repository).repository
+    return SearchPlace(repository=repository, hostname=snapshot.hostname or "", offsite=snapshot.offsite).text

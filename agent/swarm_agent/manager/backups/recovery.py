@@ -1,0 +1,200 @@
+"""Plans the recovery of lost data: the backup that each volume gets, and its new owner. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control.lookup import candidates
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.volumes import listing, records, targets
+from swarm_agent.manager.volumes.commands import find_node
+from swarm_agent.model.backup_api import Recovery
+from swarm_agent.model.backup_labels import REPOSITORY
+from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot
+from swarm_agent.model.errors import Conflict, NotFound
+from swarm_agent.model.objects import Node
+from swarm_agent.model.volume_messages import MarkerState
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.view import Reader
+
+from . import comeback, findings, jobs
+
+
+def plan(view: Reader, lost: str, target: str, now: int) -> list[Recovery]:
+    """What would happen to each volume whose data is lost with this node. Raises NotFound, Conflict."""
+    owned = _lost_with(view, lost)
+    target_id = ready_node(view, target).id if target else ""
+    owners = NewOwners(view, now)
+    return [_entry(view, volume, target_id, owners) for volume in owned]
+
+
+def ready_node(view: Reader, term: str) -> Node:
+    """Raises NotFound, BadRequest, Conflict."""
+    node = find_node(view, term)
+    if node_is_lost(node):
+        raise Conflict(f"node {term} is down")
+    return node
+
+
+def _lost_with(view: Reader, term: str) -> list[Volume]:
+    """A removed node is known only by its volumes' records, and a new host may have taken its name."""
+    nodes = candidates(view, Node, term)
+    ids = {term, *(node.id for node in nodes)}
+    owned = [it for it in view.all(Volume) if it.node_id and (it.node_id in ids or it.hostname == term)]
+    lost = sorted((it for it in owned if records.data_is_lost(view, it)), key=lambda it: it.name)
+    if not lost and not nodes:
+        raise NotFound(f"node {term} not found, and no volume names it as its owner")
+    if not lost and not any(map(node_is_lost, nodes)):
+        raise Conflict(f"node {term} is not down; move its volumes with swarmctl volume move, which loses nothing")
+    return lost
+
+
+def _entry(view: Reader, volume: Volume, target_id: str, owners: NewOwners) -> Recovery:
+    state = view.get(BackupState, volume.id)
+    entry = Recovery(
+        volume=volume.name,
+        generation=volume.generation,
+        configured=state is not None,
+        missing_images=comeback.missing_images(view, volume),
+    )
+    if node_id := _intact_on(view, volume):
+        host = records.hostname(view, node_id)
+        owners.placed[volume.id] = node_id
+        problem = f"{host} has its data, so it needs no backup; run swarmctl volume adopt {volume.name} {host}"
+        return replace(entry, node_id=node_id, hostname=host, intact=True, problem=problem)
+    snapshot = _newest(view, volume)
+    try:
+        node_id = owners.choose(volume, target_id or _only_reader(view, volume, snapshot))
+    except Conflict as error:
+        disk = snapshot.hostname if snapshot is not None else ""
+        where = f"; its newest backup is only on the disk of {disk}" if disk else ""
+        return replace(entry, snapshot=snapshot, problem=f"{error}{where}")
+    host, usable = records.hostname(view, node_id), _newest(view, volume, node_id)
+    entry = replace(entry, node_id=node_id, hostname=host)
+    if snapshot is not None and (usable is None or usable.job != snapshot.job):
+        reader = records.hostname(view, _only_reader(view, volume, snapshot))
+        problem = f"{host} cannot read its newest backup, of {snapshot.time[:19]}Z; recover it on {reader}, which can"
+        return replace(entry, snapshot=snapshot, problem=problem)
+    place = findings.place_of(state, usable) if state is not None and usable is not None else ""
+    warnings = doubts(view, volume, usable) + _out_of_step(view, volume, usable)
+    return replace(entry, snapshot=usable, place=place, lack=_lack(view, volume, usable), warnings=warnings)
+
+
+def _intact_on(view: Reader, volume: Volume) -> str:
+    """A node that is up and has the data itself: it has joined with the owner's disk, or got the volume by a move that
+    a restored state does not know of."""
+    generations = {}
+    for node_id, found in records.found_anywhere(view, volume.name).items():
+        marker = records.marker_of(found, volume)
+        if marker is None or marker.state is MarkerState.RETIRED or not found.exists or jobs.is_lost(view, node_id):
+            continue
+        if marker.generation >= volume.generation + (0 if jobs.is_lost(view, volume.node_id) else 1):
+            generations[node_id] = marker.generation
+    node_id = max(generations, key=generations.__getitem__, default="")
+    backup = _newest(view, volume)
+    return "" if node_id and backup is not None and backup.generation > generations[node_id] else node_id
+
+
+def _newest(view: Reader, volume: Volume, node_id: str = "") -> Snapshot | None:
+    state = view.get(BackupState, volume.id)
+    return findings.newest(state, volume, findings.readable(view, state, volume, node_id)) if state else None
+
+
+def _only_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
+    """A node that can read the backup, if not all can; otherwise ""."""
+    up = sorted(it.id for it in view.all(Node) if not node_is_lost(it))
+    readers = [id_ for id_ in up if snapshot and (theirs := _newest(view, volume, id_)) and theirs.job == snapshot.job]
+    return readers[0] if readers and readers != up else ""
+
+
+# --- what the user must know -----------------------------------------------------------------------------------------
+
+
+def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
+    """Where data may be that is newer than this backup."""
+    hosts = sorted({it.hostname for it in listing.describe(view, volume).copies if not jobs.is_lost(view, it.node_id)})
+    found = [f"{host} has a copy that may be newer; see swarmctl volume inspect {volume.name}" for host in hosts]
+    if (state := view.get(BackupState, volume.id)) is None:
+        return found
+    if search := findings.current(view, state, volume):
+        found += findings.unanswered(search)
+    is_behind = findings.is_older_than_last(state, _newest(view, volume))
+    if state.last is not None and is_behind:
+        when = f"{state.last.time[:19]}Z"
+        found.append(
+            f"its last backup, of {when}, is only on the disk of {state.last.hostname}"
+            if state.last.hostname
+            else f"the repository lacks the last backup, of {when}; another host may see other content"
+        )
+    repositories = [state.plan.repository, *(it.plan.repository for it in state.former)]
+    if (snapshot is None or is_behind) and any(it == CLUSTER or it.startswith("/") for it in repositories):
+        down = sorted(it.description.hostname for it in view.all(Node) if node_is_lost(it) and it.id != volume.node_id)
+        found += [f"{host} is down and may keep its backups" for host in down]
+    foreign = findings.newest_foreign(state, volume, findings.readable(view, state, volume))
+    if foreign is not None and (snapshot is None or foreign.order > snapshot.order):
+        found.append(f"there is a backup of other data under its name, {findings.how_to_restore(volume, foreign)}")
+    return found
+
+
+def _lack(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
+    """Why no backup can become the volume's files; "" if this one can."""
+    if snapshot is not None and not snapshot.dump:
+        return ""
+    if (state := view.get(BackupState, volume.id)) is None:
+        return f"it has no backup, because the cluster knows of no label {REPOSITORY} for it"
+    if snapshot is None:
+        search = findings.current(view, state, volume)
+        return "it has no backup of its present data" + (f" in {findings.asked(search)}" if search else "")
+    lack = f"its newest backup, of {snapshot.time[:19]}Z, is a dump, which only the database's own tool can load"
+    files = findings.newest(state, volume, (it for it in findings.readable(view, state, volume) if not it.dump))
+    return f"{lack}; its files have an older backup, {findings.how_to_restore(volume, files)}" if files else lack
+
+
+def _out_of_step(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
+    others = [(it.name, _newest(view, it)) for it in group_of(view, volume) if it.id != volume.id]
+    apart = [name for name, theirs in others if snapshot and theirs and theirs.job != snapshot.job]
+    return [f"it was not saved at the same instant as {', '.join(apart)}"] if apart else []
+
+
+# --- new owners ------------------------------------------------------------------------------------------------------
+
+
+def group_of(view: Reader, volume: Volume) -> list[Volume]:
+    return targets.group_of(view, records.usage(view), volume)
+
+
+class NewOwners:
+    """Chooses nodes for lost volumes. `placed` has those that were chosen so far, by volume id."""
+
+    def __init__(self, view: Reader, now: int) -> None:
+        self._view, self._room = view, targets.Room(view, now)
+        self.placed: dict[str, str] = {}
+
+    def choose(self, volume: Volume, wanted: str) -> str:
+        """A node where the volume's tasks can run, beside the rest of its group. Raises Conflict."""
+        view, room = self._view, self._room
+        group = group_of(view, volume)
+        tasks = targets.tasks_of(view, records.usage(view), [it.name for it in group])
+        homes = [self._next_owner(it) for it in group if it.id != volume.id]
+        home = next((it for it in homes if not jobs.is_lost(view, it)), "")
+        owner = "" if jobs.is_lost(view, volume.node_id) else volume.node_id  # only its data has vanished
+        node_id = wanted or home or owner or room.choose(tasks, without=[volume.node_id])
+        if not node_id or jobs.is_lost(view, node_id):
+            raise Conflict(room.no_target(tasks, volume.node_id))
+        if home and node_id != home:
+            raise Conflict(f"volume {volume.name} must join its tasks' other volumes on {records.hostname(view, home)}")
+        if not home and node_id != owner:
+            if refusal := room.refusal(tasks, node_id):
+                raise Conflict(f"{records.hostname(view, node_id)} cannot run the tasks of {volume.name}: {refusal}")
+            room.charge(tasks, node_id)
+        self.placed[volume.id] = node_id
+        return node_id
+
+    def _next_owner(self, volume: Volume) -> str:
+        """Where the volume's data is or will be; "" while it is lost."""
+        if volume.id in self.placed:
+            return self.placed[volume.id]
+        state = self._view.get(BackupState, volume.id)
+        if state is not None and state.job is not None and state.job.recovery:
+            return state.job.node_id
+        return "" if records.data_is_lost(self._view, volume) else volume.node_id

@@ -1,0 +1,310 @@
+"""A recovery asks every place that could have a backup, and takes the newest. The hosts run the oldest restic."""
+
+import asyncio
+import io
+import json
+import os
+import shutil
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.api.calls import handle
+from swarm_agent.api.message import Request
+from swarm_agent.backups.errors import BackupError
+from swarm_agent.cli import backup_jobs
+from swarm_agent.cli.client import CommandError
+from swarm_agent.cli.main import build_parser, console_for, execute
+from swarm_agent.manager.control import levels
+from swarm_agent.model.backups import BackupState
+from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.times import SECOND
+from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
+from tests.unit.api.kit import Manager
+from tests.unit.backups.bench import HOUR, V1
+from tests.unit.backups.test_cluster_repository import cluster  # noqa: F401
+
+with_restic = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+
+@pytest.fixture(autouse=True)
+async def level(bench, monkeypatch):
+    monkeypatch.setattr(backup_jobs, "POLL", 0.01)
+    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
+    await bench.store.update(lambda tx: tx.delete(Volume, "wal"))
+
+
+async def label(bench, **backup):
+    [service] = bench.store.view().all(Service)
+    labels = service.spec.labels | {f"swarm.backup.{key}": text for key, text in backup.items()}
+    await bench.change(Service, service.id, spec=replace(service.spec, labels=labels))
+
+
+async def put_back(bench, state):
+    """As a restore of the cluster's state does."""
+    await bench.store.update(lambda tx: tx.update(replace(state, version=tx.get(BackupState, "db").version)))
+    bench.new_leader()
+
+
+async def report(bench, host, *volumes):
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id=host, report=VolumeReport(volumes=list(volumes)))))
+
+
+async def planned(bench, lost="host1", node=""):
+    [entry] = await bench.call("GET", f"{V1}/recovery/{lost}?node={node}")
+    return entry
+
+
+class Agent:
+    """What a command talks to. It runs in a thread."""
+
+    def __init__(self, bench):
+        self.bench, self.loop = bench, asyncio.get_running_loop()
+
+    def call(self, method, path, body=None):
+        path, _, query = path.partition("?")
+        query, content = dict([query.split("=")]) if query else {}, json.dumps(body or {}).encode()
+        headers = {"content-type": "application/json"}
+        request = Request(method=method, path=path, query=query, headers=headers, body=content)
+        response = asyncio.run_coroutine_threadsafe(handle(Manager(self.bench.store), request), self.loop).result()
+        if response.status >= 400:
+            raise CommandError(json.loads(response.body)["message"], response.status)
+        return response.body
+
+    def json(self, path, body=None):
+        return json.loads(self.call("GET" if body is None else "POST", path, body))
+
+
+async def swarmctl(bench, line, until):
+    """Run `swarmctl volume LINE`. Returns its output and its error. Each new generation arrives at once."""
+    out, arguments = io.StringIO(), build_parser().parse_args(["volume", *line.split()])
+    run = asyncio.create_task(asyncio.to_thread(execute, Agent(bench), arguments, console_for(out)))
+    while not run.done():
+        await until(lambda: run.done() or bench.volume().state is VolumeState.ARRIVING)
+        if not run.done():
+            await arrive(bench)
+    return " ".join(out.getvalue().split()), str(run.exception() or "")
+
+
+async def arrive(bench):
+    volume = bench.volume()
+    found = Found("db", marker=Marker("db", volume.generation, MarkerState.OPEN))
+    await bench.store.update(lambda tx: tx.get(HostVolumes, volume.node_id) and tx.delete(HostVolumes, volume.node_id))
+    await report(bench, volume.node_id, found)
+    await bench.change(Volume, "db", state=VolumeState.READY)
+
+
+def restored_text(cluster):  # noqa: F811
+    volume = cluster.bench.volume()
+    return (cluster.hosts[volume.node_id].home / "backups" / volume.copy_id / "data/file").read_text()
+
+
+# --- with restic -----------------------------------------------------------------------------------------------------
+
+
+@with_restic
+async def test_an_unreported_copy_on_any_host_beats_an_older_reported_one(cluster, bench):  # noqa: F811
+    await cluster.back_up("old")
+    owner, keeper, _ = cluster.roles()
+    saved = bench.state()
+    shutil.copytree(keeper.repository, cluster.folder / "old")
+    await cluster.back_up("new")
+    await owner.lose()
+    for number in range(4, 9):
+        last = await cluster.add(f"host{number}")
+    await cluster.settle(0)
+    last.repository.parent.mkdir(exist_ok=True)
+    keeper.repository.rename(last.repository)  # neither host has looked since
+    (cluster.folder / "old").rename(keeper.repository)
+    await put_back(bench, saved)
+
+    said, error = await swarmctl(bench, f"recover host1 --node {keeper.name} --yes", cluster.until)
+    assert (error, restored_text(cluster)) == ("", "new")
+    assert "in the hosts' copies" in said
+
+
+@with_restic
+async def test_a_former_repository_serves_until_the_new_one_has_a_backup(cluster, bench):  # noqa: F811
+    first = await cluster.back_up("in the cluster")
+    await label(bench, repository=str(cluster.folder / "shared"))
+    await cluster.hosts["host1"].lose()
+
+    said, error = await swarmctl(bench, "recover host1 --yes", cluster.until)
+    assert (error, restored_text(cluster)) == ("", "in the cluster"), said
+    await cluster.until(lambda: not bench.state().last.repository)  # no schedule asks for this backup
+    assert bench.state().last.number > first.number and bench.health().state == "ok"
+
+
+@with_restic
+async def test_a_silent_host_is_named_instead_of_advice_to_start_empty(cluster, bench):  # noqa: F811
+    saved = bench.state()
+    await cluster.back_up()
+    owner, keeper, third = cluster.roles()
+    await owner.lose()
+    await keeper.stop()
+    await put_back(bench, saved)
+    line = f"recover host1 --node {third.name} --yes"
+
+    said, error = await swarmctl(bench, f"{line} --empty", cluster.until)
+    assert f"from {keeper.name}" in said and "docs/guide/disasters.md" in error and bench.volume().generation == 1
+    await keeper.lose()
+    said, error = await swarmctl(bench, line, cluster.until)
+    assert said.index("the hosts' copies") < said.index(f"{keeper.name} is down") < said.index("As a last resort")
+    await keeper.start()
+    assert (await swarmctl(bench, line, cluster.until))[1] == ""
+    assert restored_text(cluster) == "rows"
+
+
+@with_restic
+async def test_no_new_backup_expires_the_one_that_was_recovered(cluster, bench):  # noqa: F811
+    await label(bench, keep="1")
+    source = await cluster.back_up("one")
+    await cluster.hosts["host1"].lose()
+    await swarmctl(bench, "recover host1 --yes", cluster.until)
+    await cluster.back_up("two")
+    last = await cluster.back_up("three")
+    assert bench.state().snapshots == [last, source]
+
+
+@with_restic
+async def test_a_host_without_the_data_begins_no_repository(cluster, bench):  # noqa: F811
+    async def vanished(*_):
+        raise BackupError("the data has vanished")
+
+    cluster.hosts["host1"].data_of = vanished
+    assert "vanished" in (await cluster.job("backups")).error
+    assert cluster.holders() == set()
+
+
+# --- the leader's choice; the tests play the hosts -------------------------------------------------------------------
+
+
+async def search(bench, answers):
+    """`answers` has the backups, or an error, by host or by repository. Returns the search's error."""
+    job = (await bench.call("POST", f"{V1}/volumes/db/backups/refresh"))["Job"]
+    while (shown := await bench.call("GET", f"{V1}/volumes/db/backups")).get("Job", {}).get("ID") == job:
+        host = bench.state().job.node_id
+        [part] = bench.orders(host)[0].parts
+        answer = answers.get(part.plan.repository, answers.get(host, []))
+        bench.snapshots["db"] = [] if isinstance(answer, str) else answer
+        await bench.finish(host, error=answer if isinstance(answer, str) else "", on_host=True)
+    assert shown["Outcomes"][0]["Job"] == job
+    return shown["Outcomes"][0].get("Error", "")
+
+
+@pytest.fixture
+async def backup(bench):
+    """The only backup that the store knows of. It is in a folder of host1, which is down."""
+    await bench.service("db", schedule="0 3 * * *")
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish(on_host=True)
+    await bench.power("host1", "down")
+    return bench.snapshots["db"][0]
+
+
+def later(backup, letter, **fields):
+    return replace(backup, id=letter * 64, job=letter, number=backup.number + ord(letter), **fields)
+
+
+@pytest.mark.parametrize(("newer", "older"), [("host2", "host3"), ("host3", "host2")])
+async def test_the_volume_goes_to_the_folder_with_its_newest_backup(bench, backup, newer, older):
+    assert not await search(bench, {newer: [later(backup, "b")], older: [later(backup, "a")]})
+    entry = await planned(bench)
+    assert (entry["Hostname"], entry["Snapshot"]["Job"], entry["Place"]) == (newer, "b", f"/mnt/backups on {newer}")
+    assert f"recover it on {newer}" in (await planned(bench, node=older))["Problem"]
+
+
+async def test_a_series_that_began_after_the_state_was_saved_is_the_newest(bench, backup):
+    await search(bench, {"host2": [later(backup, "b", series="db-7", generation=7), later(backup, "a")]})
+    assert (await planned(bench))["Snapshot"]["Job"] == "b"
+    await bench.restore(Node="host2", ReplaceGeneration=1)
+    await bench.finish("host2")
+    assert bench.volume().generation == 8
+
+
+async def test_a_backup_of_other_data_is_named_but_not_taken(bench, backup):
+    await search(bench, {"host2": [later(backup, "a", series="another")]})
+    entry = await planned(bench)
+    assert "Snapshot" not in entry and entry["Lack"].endswith("in /mnt/backups on host2 and host3")
+    assert "swarmctl volume restore db aaaaaaaa --node host2" in entry["Warnings"][-1]
+
+
+async def test_a_dump_is_not_passed_over_for_older_files(bench, backup):
+    await search(bench, {"host2": [later(backup, "b", dump=True), later(backup, "a")]})
+    entry = await planned(bench)
+    assert entry["Snapshot"]["Dump"] and "is a dump" in entry["Lack"] and "restore db aaaaaaaa" in entry["Lack"]
+
+
+async def test_a_failed_place_stops_a_recovery_unless_the_last_backup_was_found(bench, backup):
+    older = replace(later(backup, "a"), number=0)
+    assert "on host3 did not answer in full: no disk" in await search(bench, {"host2": [older], "host3": "no disk"})
+    assert not await search(bench, {"host2": [backup], "host3": "no disk"})
+    assert "no disk" in (await planned(bench))["Warnings"][0]
+
+
+async def test_a_search_outlasts_its_leader_and_a_host_that_dies(bench, backup):
+    job = (await bench.call("POST", f"{V1}/volumes/db/backups/refresh", {"Node": "host2"}))["Job"]
+    bench.new_leader()
+    assert (await bench.call("POST", f"{V1}/volumes/db/backups/refresh"))["Job"] == job
+    await bench.power("host2", "down")
+    await bench.wait(61 * SECOND)
+    await bench.finish("host3", on_host=True)
+    assert (bench.state().outcomes[0].job, bench.state().outcomes[0].error) == (job, "")
+    assert (await planned(bench))["Hostname"] == "host3"
+
+
+async def test_a_search_does_not_hold_after_a_later_backup(bench, backup):
+    await search(bench, {"host2": [backup]})
+    await bench.power("host1", "ready")
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish()
+    await bench.power("host1", "down")
+    assert (await planned(bench))["Snapshot"]["ID"] == bench.state().last.id != backup.id
+
+
+async def test_a_missed_backup_follows_the_recovery(bench, backup):
+    await bench.wait(2 * HOUR)
+    for _ in range(2):
+        await bench.wait(HOUR)
+    assert (bench.health().state, bench.state().retry_at, bench.orders("host2")) == ("failed", "", [])
+    await search(bench, {"host2": [backup]})
+    await bench.restore(Node="host2", ReplaceGeneration=1)
+    await bench.finish("host2")
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+    await bench.finish("host2")
+    assert (bench.health().state, bench.health().last.generation) == ("ok", 2)
+
+
+async def test_data_that_has_vanished_is_recovered_on_its_owner(bench):
+    await bench.backed_up("db")
+    await report(bench, "host1")
+    await search(bench, {"/mnt/backups": bench.snapshots["db"]})
+    assert (await planned(bench))["Hostname"] == "host1"
+
+
+async def test_data_on_a_running_host_is_adopted_instead_of_a_backup(bench):
+    await bench.service("db")
+    await bench.store.update(lambda tx: tx.delete(Node, "host1"))
+    await report(bench, "host3", Found("db", marker=Marker("db", 2, MarkerState.OPEN)))
+
+    async def until(fact):
+        while not fact():
+            await bench.wait(0)
+            if bench.state().job is not None:
+                await bench.finish(bench.state().job.node_id)
+            await asyncio.sleep(0.01)
+
+    said, error = await swarmctl(bench, "recover host1 --empty --yes", until)
+    assert "goes to host3, which has its data" in said and not error
+    assert (bench.volume().origin, bench.volume().emptied) == (DataOrigin.ADOPT, 0)
+
+
+async def test_a_move_and_a_removal_name_the_backups_that_stay(bench, backup):
+    await bench.power("host1", "ready")
+    stay = "volume db has 1 backup in /mnt/backups/db on the disk of host1"
+    assert stay in (await bench.call("GET", f"{V1}/volumes/db"))["MoveWarning"]
+    await bench.change(Volume, "db", node_id="host2", hostname="host2", generation=2)
+    assert "MoveWarning" not in await bench.call("GET", f"{V1}/volumes/db")
+    said, _ = await swarmctl(bench, "handover host1", lambda _: asyncio.sleep(0.5))
+    assert stay in said and "it has no others" in said and "no backup depends" not in said

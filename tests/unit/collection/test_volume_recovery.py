@@ -1,0 +1,109 @@
+"""`swarm_volume` recovers a volume: the real API and the leader's loop for backups. The tests play the hosts."""
+
+import asyncio
+import base64
+import random
+import time
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.manager.backups.loop import BackupLoop
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.model.backup_messages import BackupReport, JobProgress, PartResult
+from swarm_agent.model.backups import BackupPlan, BackupState, Snapshot
+from swarm_agent.model.objects import NodeStatus
+from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
+from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
+from tests.unit.api.kit import make_node
+
+LOST, SPARE = "node00000000000000000000b", "node00000000000000000000c"
+FILES = Snapshot(id="a" * 64, time=rfc3339(time.time_ns() - 7200 * SECOND), series="v", generation=1, job="j")
+
+
+def install(tx):
+    for volume in [it for it in tx.all(Volume) if it.state is VolumeState.ARRIVING]:
+        tx.update(replace(volume, state=VolumeState.READY))
+    ready = [it for it in tx.all(Volume) if it.node_id == SPARE]
+    found = [Found(it.name, marker=Marker(it.id, it.generation, MarkerState.OPEN)) for it in ready]
+    if found:
+        tx.update(replace(tx.get(HostVolumes, SPARE), report=VolumeReport(volumes=found)))
+
+
+@pytest.fixture
+async def repository(upgraded):
+    """The backups of the volume `data`, whose owner is down. The store knows of none."""
+    store, listed, reports = upgraded.store, [], HostReports()
+    await upgraded.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"hunter2").decode()})
+
+    def fill(tx):
+        tx.create(replace(make_node(LOST, "lost"), status=NodeStatus(state="down")))
+        tx.create(make_node(SPARE, "spare"))
+        tx.create(HostVolumes(id=SPARE))
+        tx.create(Volume(id="v", name="data", state=VolumeState.READY, node_id=LOST, hostname="lost", generation=1))
+        tx.create(BackupState(id="v", series="v", plan=BackupPlan(repository="cluster", password_secret="key")))
+
+    async def play():
+        loop = BackupLoop(store, reports, clock=time.time_ns, rng=random.Random(1))
+        while True:
+            if job := store.view().get(BackupState, "v").job:
+                result = PartResult(volume_id="v", snapshots=listed)
+                reports.add(job.node_id, BackupReport(jobs=[JobProgress(id=job.id, results=[result])]))
+            await loop.reconcile()
+            await store.update(install)
+            await asyncio.sleep(0.02)
+
+    await store.update(fill)
+    hosts = asyncio.create_task(play())
+    yield listed
+    hosts.cancel()
+
+
+@pytest.fixture
+def recover(module):
+    return lambda **options: module("swarm_volume", name="data", state="recovered", node="spare", **options)
+
+
+def volume(door):
+    return door.store.view().get(Volume, "v")
+
+
+async def test_check_mode_gives_the_backup_and_its_age_and_a_run_restores_it_once(upgraded, repository, recover):
+    repository.append(FILES)
+    planned = await recover(check=True)
+    assert planned["changed"] and volume(upgraded).node_id == LOST
+    assert planned["recovery"]["backup"]["id"] == FILES.id and 7200 <= planned["recovery"]["backup"]["age"] < 9000
+    done = await recover()
+    assert (done["actions"], done["volume"]["node"], done["volume"]["state"]) == (planned["actions"], "spare", "ready")
+    again = await recover(empty=True)
+    assert (again["changed"], again["recovery"], volume(upgraded).origin) == (False, {}, DataOrigin.RESTORE)
+
+
+@pytest.mark.parametrize("check", [True, False])
+async def test_a_volume_without_a_backup_keeps_waiting(upgraded, repository, recover, check):
+    message = (await recover(check=check))["msg"]
+    assert message.index("the hosts' copies") < message.index("empty: true") < message.index("disasters.md")
+    assert volume(upgraded).node_id == LOST
+
+
+async def test_a_dump_needs_consent_and_goes_into_a_second_volume(upgraded, repository, recover):
+    repository.append(replace(FILES, dump=True))
+    assert "is a dump" in (await recover())["msg"]
+    done = await recover(empty=True)
+    assert done["recovery"]["dump_volume"] == "data-dump-aaaaaaaa" and "EMPTY on spare" in done["actions"][0]
+    origins = {it.name: it.origin for it in upgraded.store.view().all(Volume)}
+    assert origins == {"data": DataOrigin.EMPTY, "data-dump-aaaaaaaa": DataOrigin.RESTORE}
+
+
+async def test_the_owners_disk_goes_before_any_backup(upgraded, repository, recover):
+    repository.append(FILES)
+    report = VolumeReport(volumes=[Found("data", marker=Marker("v", 1, MarkerState.OPEN))])
+    await upgraded.store.update(lambda tx: tx.update(replace(tx.get(HostVolumes, SPARE), report=report)))
+    assert (await recover())["recovery"]["action"] == "adopt"
+    assert (volume(upgraded).node_id, volume(upgraded).origin) == (SPARE, DataOrigin.ADOPT)
+
+
+async def test_options_of_another_state_are_refused(module, recover):
+    assert "needs state: recovered" in (await module("swarm_volume", name="data", empty=True))["msg"]
+    assert "has no effect" in (await recover(adopt=True))["msg"]

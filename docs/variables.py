@@ -28,7 +28,7 @@ GROUPS = {
     "HTTPS": "router",
     "Certificates": "certificates",
     "Membership": "cluster firewall preflight",
-    "`drain.yml`, `remove_node.yml`": "node availability drain abandon drop",
+    "`drain.yml`, `remove_node.yml`, `replace_node.yml`": "node availability drain replacement abandon drop",
     "`reboot.yml`": "reboot",
     "`upgrade.yml`": "upgrade",
     "`backup.yml`, `restore.yml`": "backup restore snapshot",

@@ -5,7 +5,8 @@
   ansible.builtin.import_playbook: check_inventory.yml
 
 - name: Find new hosts
-  hosts: managers:workers
+  # A host that replace_node.yml takes out must not join again.
+  hosts: "{{ 'managers:workers:!replace_leaving' if 'replace_leaving' in groups else 'managers:workers' }}"
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -48,4 +49,4 @@
   ansible.builtin.import_playbook: form_cluster.yml
   vars:
     # `add_unfinished` lists hosts that an interrupted run may have joined without their labels and router.
-    form_hosts: "{{ ['add_newcomers'] + add_unfinished | default([]) }}"
+    form_hosts: "{{ ['add_newcomers'] + add_unfinished | default([]) + groups['replace_coming'] | default([]) }}"

@@ -29,7 +29,7 @@
         that: groups['swarm_answering'] | default([]) | length > 0
         fail_msg: >-
           No host in the group managers is an active manager. Check them with: systemctl status swarm-agent. If there is
-          no cluster yet, run site.yml.
+          no cluster yet, run site.yml. If managers are gone for good, see docs/guide/disasters.md.
           {{ manager_states | selectattr('msg', 'defined') | map(attribute='msg') | unique | join(' ') }}
         quiet: true
       run_once: true

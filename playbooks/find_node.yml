@@ -60,7 +60,7 @@
 
     - name: Check that the host or node exists
       ansible.builtin.assert:
-        that: target_node.id ~ target_node.host != ''
+        that: target_node.id ~ target_node.host != '' or replace_resumes | default(false)
         fail_msg: >-
           {{ swarm_named_node }} is neither a host of the inventory nor a node of the cluster. The nodes are
           {{ node_all.nodes | map(attribute='Summary.hostname') | join(', ') }}.

@@ -51,3 +51,12 @@
       ansible.builtin.debug:
         msg: "{{ (form_result | swarm.cluster.cluster_text(cluster_plan.seed)).splitlines() }}"
       run_once: true
+
+    - name: Warn about the former nodes of reinstalled hosts
+      ansible.builtin.debug:
+        msg: "{{ form_former }}"
+      run_once: true
+      when: "'replace_coming' not in groups and form_former | length > 0"
+      vars:
+        form_former: >-
+          {{ form_result.nodes | default([]) | swarm.cluster.namesake_warnings }}

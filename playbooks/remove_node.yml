@@ -16,6 +16,17 @@
   vars:
     remove_name: "{{ hostvars[groups['swarm_answering'][0]].target_node.id }}"
   tasks:
+    - name: Check that the name means one node
+      ansible.builtin.assert:
+        that: remove_former | length == 0
+        fail_msg: >-
+          {{ swarm_named_node }} runs as the node {{ remove_name }}, and its former node {{ remove_former | join(', ') }}
+          is down. Nothing was changed. To keep the host, recover the former node's volumes and remove that node with
+          playbooks/replace_node.yml -e swarm_node={{ swarm_named_node }}. To remove only one of them, give its id.
+        quiet: true
+      vars:
+        remove_former: "{{ hostvars[groups['swarm_answering'][0]].target_node.former }}"
+
     - name: Read the node
       swarm.cluster.swarm_node_info:
         name: ["{{ remove_name or 'none' }}"]
@@ -53,7 +64,8 @@
         that: swarm_abandon_volumes | bool or remove_owned | length == 0
         fail_msg: >-
           {{ swarm_named_node }} still owns the volumes {{ remove_owned | join(', ') }}, so it stays in the cluster.
-          Move them with `swarmctl volume move`. If the host is lost, restore them with `swarmctl volume recover`.
+          Move them with `swarmctl volume move`. If the host is lost, restore them with `swarmctl volume recover`,
+          or replace it with playbooks/replace_node.yml.
           To remove the node with their data, add -e swarm_abandon_volumes=true.
         quiet: true
       vars:

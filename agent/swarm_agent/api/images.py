@@ -21,8 +21,8 @@ from swarm_agent.engine import EngineHttp
 from swarm_agent.images.origins import ImageOrigin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
-from swarm_agent.manager.control.lookup import find as find_object
 from swarm_agent.manager.images import holdings
+from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import NO_SWARM, BadRequest, NotFound, Unavailable, message_of
 from swarm_agent.model.image_copies import ImageRecord
@@ -190,7 +190,7 @@ async def pin(context: LocalContext) -> PushRequest:
     reference = image_reference(wanted.reference)
     if wanted.source:
         view = context.node.manager().store.view()
-        (found,) = await _query(context, [find_object(view, Node, wanted.source)], lambda it: find(it, reference))
+        (found,) = await _query(context, [find_node(view, wanted.source)], lambda it: find(it, reference))
     else:
         found = await find(context.engine, reference) or await _on_managers(context, reference)
     if not isinstance(found, ImageInfo):
@@ -217,7 +217,7 @@ async def push_image(context: Context) -> Response:
     """On the leader: start distributing an image to nodes, or report the progress."""
     wanted = context.request.json(PushRequest)
     view = await context.store.read()
-    nodes = [find_object(view, Node, term) for term in wanted.nodes] or view.all(Node)
+    nodes = [find_node(view, term) for term in wanted.nodes] or view.all(Node)
     if wanted.start:
         context.manager.images.order(wanted.reference, [node.id for node in nodes])
     outcome = context.manager.images.outcome(wanted.reference)

@@ -8,7 +8,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.absence import COSTS
 
 from swarm_cli.arguments import Commands, add_drop_writes, add_format, add_verb, positive
 
-from . import joining, listing, maintenance, rebooting, remembered
+from . import joining, listing, maintenance, rebooting, remembered, replacing
 
 _ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
 _NO_FIREWALL = "open no port in these servers' own firewalls"
@@ -25,7 +25,7 @@ def add_commands(commands: Commands) -> None:
     init.add_argument("--no-firewall", action="store_true", help=_NO_FIREWALL)
     init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
 
-    _add_host_verbs(_group(commands, "host", "list, add, drain, reboot and remove hosts"))
+    _add_host_verbs(_group(commands, "host", "list, add, drain, reboot, replace and remove hosts"))
 
     upgrade = _with_playbook(add_verb(commands, "upgrade", maintenance.upgrade, "install this version on all hosts"))
     upgrade.add_argument("--drain", action="store_true", help="move each host's tasks away first")
@@ -53,6 +53,15 @@ def _add_host_verbs(verbs: Commands) -> None:
         verb.add_argument("name", metavar="HOST", help="its name, its address in the inventory, or its node's id")
         _add_timeout(_with_playbook(verb))
     _add_reboot(add_verb(verbs, "reboot", rebooting.reboot, "reboot hosts in turn, without an outage"))
+    _add_replace(_with_playbook(add_verb(verbs, "replace", replacing.replace, "replace a lost or reinstalled host")))
+
+
+def _add_replace(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="OLD", help="its name, its address in the inventory, or its node's id")
+    parser.add_argument("address", nargs="?", metavar="SERVER", help=f"{_ADDRESS} (default: the old host's address)")
+    parser.add_argument("--host-key", metavar="SHA256:...", help="accept a changed ssh host key with this fingerprint")
+    parser.add_argument("--abandon-volumes", action="store_true", help="go on even if some data has no backup")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
 
 
 def _add_reboot(parser: argparse.ArgumentParser) -> None:

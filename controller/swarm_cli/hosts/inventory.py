@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 FIREWALL_VARIABLES = ("swarm_firewall", "swarm_router_firewall")
+_OF_THE_MACHINE = re.compile(r"ansible_\w+|(swarm_)?cluster_(ssh_|data_path_)?address")
 
 _NEW = """\
 ---
@@ -70,6 +71,47 @@ def without_host(text: str, name: str) -> str:
     text = "".join(line for number, line in enumerate(lines) if number not in gone)
     _parse(text)  # another host may have used an anchor of this one
     return text
+
+
+def with_successor(text: str, old: str, name: str, variables: Mapping[str, str | int | bool]) -> str:
+    """Add a host after each entry of `old`, or in its place if the names are equal. It gets the variables of `old`, but
+    for those that describe the machine. Raises ValueError."""
+    text = text if text.endswith("\n") else f"{text}\n"
+    lines, edits = text.splitlines(keepends=True), list[tuple[int, int, str]]()
+    for _group, body in _groups(_parse(text)):
+        for _key, hosts in _entries(body, "hosts"):
+            for key, own in _entries(hosts, old):
+                if hosts.flow_style or own.start_mark.index < key.end_mark.index or _entries(own, "<<"):
+                    raise ValueError(f"line {key.start_mark.line + 1} is not in YAML's block style, or has an alias")
+                indent = " " * key.start_mark.column
+                inner = " " * own.start_mark.column if _entries(own) and not own.flow_style else f"{indent}  "
+                given = yaml.safe_dump(dict(variables), sort_keys=False) if variables and not edits else ""
+                heading = yaml.safe_dump({name: None}).replace(" null\n", "\n")
+                entry = indent + heading + textwrap.indent(given, inner) + _settings(text, lines, own, inner)
+                end = max(_end(lines, key), own.end_mark.line + 1 if getattr(own, "flow_style", False) else 0)
+                edits.append((key.start_mark.line if name == old else end, end, entry))
+    if not edits:
+        raise ValueError(f"{old} has no entry of its own")
+    for start, end, entry in sorted(edits, reverse=True):
+        lines[start:end] = [entry]
+    text = "".join(lines)
+    _parse(text)
+    return text
+
+
+def _settings(text: str, lines: list[str], own: yaml.Node, indent: str) -> str:
+    """The lines of a host's variables that do not describe its machine."""
+    kept = [(key, value) for key, value in _entries(own) if not _OF_THE_MACHINE.fullmatch(key.value)]
+    if getattr(own, "flow_style", False):
+        return "".join(f"{indent}{text[key.start_mark.index : value.end_mark.index]}\n" for key, value in kept)
+    blocks = ((key.start_mark.line, _end_of_pair(lines, key, value)) for key, value in kept)
+    return "".join(line for start, end in blocks for line in lines[start:end])
+
+
+def _end_of_pair(lines: list[str], key: yaml.Node, value: yaml.Node) -> int:
+    """The items of a list may be indented as far as their key."""
+    items = value.value if isinstance(value, yaml.SequenceNode) and not value.flow_style else []
+    return int(max([_end(lines, key), *(max(item.start_mark.line + 1, item.end_mark.line) for item in items)]))
 
 
 def _parse(text: str) -> yaml.Node:

@@ -23,6 +23,7 @@ from swarm_cli.output import Output
 
 from . import inventory, remembered, routers
 from .listing import show_nodes
+from .logins import Login
 from .operation import Operation, chosen, operate
 from .server import Server, inventory_name, parse
 
@@ -218,13 +219,9 @@ def _enter(
         if twin := next((other for other in servers if other.name == name), None):
             raise ClientError(
                 f"{server} has the same hostname as {twin}: {login.hostname}. Give each server its own with "
-                "`hostnamectl set-hostname NAME`. To replace a dead host, first remove it with `swarm host rm`."
+                "`hostnamectl set-hostname NAME`. To replace a dead host, use `swarm host replace`."
             )
-        # Ansible does without sudo only if it knows that the user is root.
-        user = "root" if login.user == "root" else given.user
-        # A server with several addresses needs to know which one a name or a NAT address stands for.
-        hint = {"swarm_cluster_ssh_address": login.address} if login.address not in ("", server.address) else {}
-        variables = {**replace(given, user=user).variables(), **hint, **(own or {})}
+        variables = {**entry_of(given, server, login), **(own or {})}
         try:
             text = inventory.with_host(text, server.group, name, variables)
         except ValueError as error:
@@ -233,11 +230,20 @@ def _enter(
                 "yourself, and run the same command again."
             ) from None
         operation.reached[name] = login
-        servers.append(replace(server, name=name, user=user or server.user))
+        servers.append(replace(server, name=name, user=str(variables.get("ansible_user", server.user))))
         named.append(servers[-1])
     if new:
         clusters.write(operation.cluster.inventory, text)
     return servers, named
+
+
+def entry_of(given: Server, server: Server, login: Login) -> dict[str, str | int]:
+    """The variables of a server in the inventory. `given` is as it was typed, and `server` has its group's defaults."""
+    # Ansible does without sudo only if it knows that the user is root.
+    user = "root" if login.user == "root" else given.user
+    # A server with several addresses needs to know which one a name or a NAT address stands for.
+    hint = {"swarm_cluster_ssh_address": login.address} if login.address not in ("", server.address) else {}
+    return {**replace(given, user=user).variables(), **hint}
 
 
 def _refuse_members(operation: Operation, new: list[Server], draft: Path) -> None:

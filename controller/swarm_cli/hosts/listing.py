@@ -7,11 +7,13 @@ from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.absence import has_begun, reboot_text
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import namesake_warnings, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import ROUTER_LABEL
 
 from swarm_cli import clusters
 from swarm_cli.output import Output
+
+from .report import in_own_terms
 
 
 def list_hosts(form: str, client: Client, output: Output) -> None:
@@ -21,6 +23,7 @@ def list_hosts(form: str, client: Client, output: Output) -> None:
         output.json(nodes)
     else:
         _print_nodes(nodes, output)
+        output.warn(map(in_own_terms, namesake_warnings(nodes)))
         output.warn(
             f"the reboot of {node['hostname']} has not ended; if no command is at work, finish it with "
             f"`swarm host reboot {node['hostname']}`"

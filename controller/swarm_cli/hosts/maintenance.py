@@ -76,7 +76,14 @@ def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argpa
             if it["running"] < it["desired"] and not it["mode"].endswith("-job")
         )
         output.heading(f"{node} is no longer in the cluster." if target["id"] else f"The cluster has no node {node}.")
-        _strike(operation, target["host"])
+        if target["host"]:
+            strike(operation, target["host"])
+            output.line("It is removed from the inventory. Its programs and data stay on its disk.")
+        elif any(it["hostname"] == target["hostname"] for it in report.nodes):
+            output.line(f"{target['hostname']} runs as another node, and stays in the inventory.")
+        else:
+            path = operation.cluster.inventory
+            output.warn([f"no host that answers is this node; if {path} lists it, remove it there"])
 
 
 def upgrade(
@@ -111,20 +118,23 @@ def upgrade(
 
 def _reach(operation: Operation, servers: list[Server], name: str) -> str:
     """Log in to the hosts that a playbook about this one needs. Returns the name for `swarm_node`."""
+    found = listed_as(servers, name)
+    operation.log_in((it for it in servers if it.is_manager or found in (it, None)), may_be_down=True)
+    return found.name if found else name
+
+
+def listed_as(servers: list[Server], name: str) -> Server | None:
+    """The host of the inventory with this name or address. Raises ClientError."""
     found = [server for server in servers if server.name == name] or list(filter(parse(name).means, servers))
     if len(found) > 1:
         raise ClientError(f"{name} is the address of {' and '.join(it.name for it in found)}; use one of these names")
-    operation.log_in((it for it in servers if it.is_manager or it in found or not found), may_be_down=True)
-    return found[0].name if found else name
+    return found[0] if found else None
 
 
-def _strike(operation: Operation, name: str) -> None:
+def strike(operation: Operation, name: str) -> None:
+    """Remove a host from the inventory. Raises ClientError."""
     path = operation.cluster.inventory
-    if not name:
-        operation.output.warn([f"no host that answers is this node; if {path} lists it, remove it there"])
-        return
     try:
         clusters.write(path, inventory.without_host(operation.text(), name))
     except ValueError as error:
         raise ClientError(f"cannot edit {path}: {error}. Remove {name} there, or it will be added again.") from None
-    operation.output.line("It is removed from the inventory. Its programs and data stay on its disk.")

@@ -93,6 +93,7 @@ class Operation:
                 login = self.logins.open(server)
             if login:
                 self.reached[server.name] = login
+                self._down.discard(server.name)
             elif may_be_down:
                 self._down.add(server.name)
                 self.output.warn([f"cannot log in to {server.name} ({server}); going on without it"])
@@ -100,6 +101,11 @@ class Operation:
                 raise ClientError(
                     f"cannot log in to {server}, so no host was changed. Check that `ssh ssh://{server}` works."
                 )
+
+    def avoid(self, name: str) -> None:
+        """Let no playbook connect to this host."""
+        self._down.add(name)
+        self.reached.pop(name, None)
 
     def refuse_downgrade(self, servers: Iterable[Server]) -> None:
         """The playbooks install this command's agent, but someone else may have upgraded the cluster."""

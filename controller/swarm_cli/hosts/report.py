@@ -23,6 +23,10 @@ _ADVICE = {
     "set drop_writes, or in a playbook add -e swarm_drop_writes=true": "add --drop-writes",
     "`swarmctl ": "`swarm ",
     "playbooks/add_nodes.yml": "`swarm host add`",
+    "playbooks/replace_node.yml -e swarm_node=": "swarm host replace ",
+    "playbooks/replace_node.yml": "`swarm host replace`",
+    "playbooks/remove_node.yml": "`swarm host rm`",
+    "playbooks/drain.yml": "`swarm host drain`",
     "site.yml": "`swarm init`",
     "this playbook": "this command",
 }

@@ -79,6 +79,7 @@ swarm_availability: >-
 swarm_drain_timeout: >-
   {{ drain_timeout if q("ansible.builtin.varnames", "^drain_timeout$")
      else 300 }}
+swarm_replacement: ""
 swarm_abandon_volumes: false
 swarm_drop_writes: false
 swarm_reboot_hosts: []

@@ -229,7 +229,9 @@ swarm_variables:
   # drain.yml, remove_node.yml
   swarm_node:
     old_name: node
-    description: The node for C(drain.yml) and C(remove_node.yml), by its name in the inventory, its hostname or its id.
+    description: >-
+      The node for C(drain.yml), C(remove_node.yml) and C(replace_node.yml), by its name in the inventory, its hostname
+      or its id.
     type: str
     default: ""
   swarm_availability:
@@ -243,10 +245,14 @@ swarm_variables:
     description: Seconds to wait until a node's tasks have ended and its managed volumes have moved.
     type: int
     default: 300
+  swarm_replacement:
+    description: The host of the inventory that C(replace_node.yml) puts in the node's place. By default, the node's own.
+    type: str
+    default: ""
   swarm_abandon_volumes:
     description: >-
       Whether C(remove_node.yml) may remove a node that still owns managed volumes. Their data stay on its disk, and
-      their tasks wait until you recover them.
+      their tasks wait until you recover them. It also lets a recovery go on although some data has no backup.
     type: bool
     default: false
   swarm_drop_writes:

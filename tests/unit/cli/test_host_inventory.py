@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from swarm_cli.hosts.inventory import new, with_host, without_host
+from swarm_cli.hosts.inventory import new, with_host, with_successor, without_host
 from swarm_cli.hosts.server import Server, inventory_name, parse
 
 SAMPLE = (Path(__file__).parents[3] / "inventories" / "three-nodes.yml").read_text()
@@ -85,3 +85,36 @@ def test_other_styles_are_refused(text: str) -> None:
 def test_a_host_stays_if_another_needs_its_anchor() -> None:
     with pytest.raises(ValueError, match="undefined alias"):
         without_host("workers:\n  hosts:\n    one: &same {a: 1}\n    two: *same\n", "one")
+
+
+REPLACED = """\
+managers:
+  hosts:
+    one: {ansible_host: 192.0.2.1, swarm_cluster_node_labels: {disk: ssd}}
+    two:
+      ansible_host: 192.0.2.2
+      swarm_cluster_address: 10.0.0.2
+      swarm_router: false  # it has no public address
+      swarm_preflight_accept:
+      - swap
+      token: !vault |
+        6162
+    three:
+fast:
+  hosts:
+    two:
+"""
+
+
+def test_a_successor_gets_the_groups_and_settings_but_not_the_addresses() -> None:
+    text = without_host(with_successor(REPLACED, "two", "four", {"ansible_host": "new"}), "two")
+    expected = REPLACED.replace("two:", "four:").replace("192.0.2.2\n      swarm_cluster_address: 10.0.0.2", "new")
+    assert text == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "kept"), [("one", "      swarm_cluster_node_labels: {disk: ssd}\n    two:"), ("three", "fast:")]
+)
+def test_a_successor_of_the_same_name_takes_the_entry(name: str, kept: str) -> None:
+    text = with_successor(REPLACED, name, name, {"ansible_host": "new"})
+    assert f"    {name}:\n      ansible_host: new\n{kept}" in text and text.count(f"{name}:") == 1

@@ -146,7 +146,19 @@ def swarm_agent(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> d
 def swarm_volume_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """List the `volumes` of all hosts."""
     hosts = [json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))]
-    return {"volumes": [{"name": it, "node_id": one["node"]} for one in hosts for it in one.get("volumes", ())]}
+    return {
+        "volumes": [
+            {"name": it, "node_id": one["node"], "node": one["hostname"]}
+            for one in hosts
+            for it in one.get("volumes", ())
+        ]
+    }
+
+
+def swarm_recovery(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return a plan with the host's `refusals`."""
+    plan = {"nodes": [{"id": it} for it in arguments["nodes"]], "refusals": host.get("refusals", []), "lines": ["plan"]}
+    return {"plan": plan, "lines": [], "services": []}
 
 
 def swarm_problem_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
@@ -159,7 +171,7 @@ ANSWERS = {
     function.__name__: function
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
-        swarm_volume_info, swarm_problem_info, swarm_netcheck,
+        swarm_volume_info, swarm_recovery, swarm_problem_info, swarm_netcheck,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

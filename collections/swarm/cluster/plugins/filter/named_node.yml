@@ -29,5 +29,7 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The node's C(id) and the C(host) in the inventory. Each is empty when there is none.
+    description:
+      - The node's C(id) and C(hostname), and the C(host) in the inventory. Each is empty when there is none.
+      - C(former) has the IDs of other nodes that are down and that the name also stands for, as after a reinstallation.
     type: dict

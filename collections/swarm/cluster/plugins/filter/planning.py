@@ -131,6 +131,7 @@ class FilterModule:
             "manager_warning": manager_warning,
             "membership_plan": membership_plan,
             "named_node": named_node,
+            "namesake_warnings": cluster.namesake_warnings,
             "node_settings": node_settings,
             "public_text": public_text,
             "variable_findings": variable_findings,

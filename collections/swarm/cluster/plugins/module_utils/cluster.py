@@ -59,23 +59,68 @@ def find_node(nodes, name):
     return None
 
 
+def _is_down(node: dict) -> bool:
+    return read(node, "Status.State") == "down"
+
+
+def former_nodes(nodes: list[dict], node: dict) -> list[dict]:
+    """The nodes that are down and have the hostname of this one, which is not."""
+    name = read(node, "Description.Hostname")
+    return [
+        it for it in nodes if name and _is_down(it) and not _is_down(node) and read(it, "Description.Hostname") == name
+    ]
+
+
+def node_to_remove(nodes: list[dict], name: str) -> dict | None:
+    """Like `find_node`, but a removal never chooses between the nodes of a reinstalled host. Raises ClientError."""
+    found = find_node(nodes, name)
+    if found and found["ID"] != name and (former := former_nodes(nodes, found)):
+        lost = " and ".join(it["ID"] for it in former)
+        raise ClientError(
+            f"{name} is the hostname of {found['ID']}, which runs, and of {lost}, which is down. Give the id."
+        )
+    return found
+
+
+def namesake_warnings(summaries: list[dict]) -> list[str]:
+    """A sentence for each node that is down while another one runs under its hostname or at its address."""
+    living = [node for node in summaries if node["state"] != "down"]
+    found = []
+    for node in (it for it in summaries if it["state"] == "down"):
+        if any(it[key] == node[key] != "" for it in living for key in ("hostname", "address")):
+            vote = " It counts as a manager that has failed." if node["role"] == "manager" else ""
+            found.append(
+                f"{node['hostname']} has joined as a new node, and its former node {node['id']} is still listed.{vote} "
+                f"Recover its volumes and remove it with playbooks/replace_node.yml -e swarm_node={node['hostname']}"
+            )
+    return found
+
+
 def named_node(nodes, name, hosts):
     """Resolve an inventory name, hostname or node id to a node.
 
     `nodes` come from the API. `hosts` maps each inventory name to the host's addresses and, if it reported one, its
-    node_id. Returns the node id and the inventory name; each is empty if there is no match. Raises ClientError if the
-    name is ambiguous.
+    node_id. Returns the node's id and hostname, and the inventory name; each is empty if there is no match.
+    `former` has the ids of other nodes that are down and that the name also stands for. Raises ClientError if the name
+    is ambiguous.
     """
     if name in hosts:
         told, addresses = hosts[name].get("node_id"), hosts[name].get("addresses") or []
-        found = next((node for node in nodes if told and node["ID"] == told), None) or find_node(nodes, name)
         placed = [node for node in nodes if read(node, "Status.Addr") in addresses]
+        found = next((node for node in nodes if told and node["ID"] == told), None)
+        # A host that has another id is not the node that runs under its name.
+        found = found or find_node([node for node in nodes if _is_down(node) or not told], name)
         if found is None and not told and len(placed) == 1:
             found = placed[0]
-        return {"id": found["ID"] if found else "", "host": name}
-    found = find_node(nodes, name)
-    owners = [host for host, about in hosts.items() if found and about.get("node_id") == found["ID"]]
-    return {"id": found["ID"] if found else "", "host": owners[0] if owners else ""}
+        host, others = name, [*placed, *(node for node in nodes if read(node, "Description.Hostname") == name)]
+    else:
+        found, others = find_node(nodes, name), []
+        host = next((host for host, about in hosts.items() if found and about.get("node_id") == found["ID"]), "")
+    if found is None:
+        return {"id": "", "hostname": "", "host": host, "former": []}
+    is_certain = found["ID"] == name or _is_down(found)
+    former = [] if is_certain else {it["ID"] for it in (*former_nodes(nodes, found), *others) if _is_down(it)}
+    return {"id": found["ID"], "hostname": node_summary(found)["hostname"], "host": host, "former": sorted(former)}
 
 
 def service_summary(service):

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary, service_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import former_nodes, node_summary, service_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 
@@ -16,9 +16,11 @@ def problems(nodes, services, names=None, ignore_services=(), managers=True):
     managers are checked too. An update in progress counts as a problem. Jobs are ignored.
     """
     found = []
+    former = {it["ID"] for node in nodes for it in former_nodes(nodes, node)}  # their hostnames mean other nodes now
     for node in map(node_summary, nodes):
         called = node["hostname"] or node["id"]
-        if node["state"] != "ready" and (names is None or {node["hostname"], node["id"]} & set(names)):
+        own_names = {node["id"]} if node["id"] in former else {node["hostname"], node["id"]}
+        if node["state"] != "ready" and (names is None or own_names & set(names)):
             found.append(f"node {called} is {node['state']}")
         if managers and node["role"] == "manager" and node["reachability"] != "reachable":
             found.append(f"manager {called} is {node['reachability'] or 'not yet a manager'}")

@@ -114,7 +114,8 @@ class Recovery:
             listed = {node["id"]: node for node in until(ask, self._patience, POLL)}
         except TimedOut as error:
             names = ", ".join(node["hostname"] for node in error.last if not is_lost(node))
-            raise ClientError(f"{names} is not down, so nothing was changed") from None
+            advice = "A host that runs loses nothing if you remove it with playbooks/remove_node.yml."
+            raise ClientError(f"{names} is not down, so nothing was changed. {advice}") from None
         removed = {
             it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
             for it in volumes.managed_volumes(self._client)

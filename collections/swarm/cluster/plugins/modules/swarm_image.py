@@ -72,6 +72,12 @@ IMAGES = "/swarm-agent/v1/images"
 PUSH = "/swarm-agent/v1/images/push"
 
 
+def named(hosts, name):
+    """The hosts with this id or hostname. A reinstalled host shares its name with its former node, which is down."""
+    found = [one for one in hosts if name in (one["NodeID"], one["Hostname"])]
+    return [one for one in found if one["Ready"]] or found
+
+
 class Image(Declaration):
     """One image on many hosts."""
 
@@ -103,7 +109,7 @@ class Image(Declaration):
     def _meant(self, found):
         """Return the image's id on the source node."""
         source = self.params["source"] or ((self.ask("/info", {}) or {}).get("Swarm") or {}).get("NodeID")
-        on_source = [one for one in found if source in (one["NodeID"], one["Hostname"])]
+        on_source = named(found, source)
         if not on_source and not self.check:
             raise ClientError(f"node {source} is not in the cluster")
         for one in on_source:
@@ -119,7 +125,7 @@ class Image(Declaration):
         unknown = set(wanted) - {one[key] for one in found for key in ("NodeID", "Hostname")}
         if unknown:
             raise ClientError(f"no such nodes: {', '.join(sorted(unknown))}")
-        chosen = [one for one in found if not wanted or one["NodeID"] in wanted or one["Hostname"] in wanted]
+        chosen = [one for one in found if not wanted or any(one in named(found, name) for name in wanted)]
         return [one["Hostname"] for one in chosen if not one.get("ID") and (wanted or one["Ready"])]
 
     def result(self):

@@ -25,6 +25,7 @@ options:
   name:
     description:
       - Hostname or ID of the node. If several nodes have this hostname, the one that is not down is used.
+        With O(state=absent), the module then fails and asks for the ID.
       - Required if O(state=present) or O(state=absent). The other states apply to the host that runs the module.
     type: str
   state:
@@ -187,7 +188,7 @@ actions:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary, node_to_remove
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.folder_reading import losses_on
 from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Place
@@ -258,7 +259,7 @@ class NodeState(LocalNode):
     def absent(self):
         """Remove the node's record."""
         self.guard_cluster(self.params["cluster_id"])
-        node = self.find()
+        node = node_to_remove(self.ask("/nodes", []), self.name)
         if node is None:
             return
         owned = self._abandoned(node)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import socket
 import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -129,8 +130,8 @@ def test_a_site_answers_on_every_host(laptop: Laptop, lab: Lab) -> None:
 def test_the_site_is_back_after_all_servers_lost_power(laptop: Laptop, lab: Lab) -> None:
     for host in lab:
         host.kill()
-    for host in lab:
-        host.start()
+    with ThreadPoolExecutor() as pool:  # a manager's boot waits for the others
+        list(pool.map(Host.start, lab))
     check_site(lab)
     assert [node["state"] for node in laptop.run("swarm host ls --json").json] == ["ready"] * 3
     for host in lab:

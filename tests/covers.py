@@ -29,6 +29,7 @@ ROWS = (
     ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments"),
     ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/proxy.py A/*/runs.py", "project_verbs anywhere"),
     ("A/*backup*", "backups backup_host cluster_backups cluster_repository damage restic"),
+    ("A/*offsite* A/*backups/* P/*offsite*", "offsite_copy"),
     ("A/cli/* A/manager/explain.py A/model/extensions.py", "beyond"),
     ("A/dataplane/* A/network/* A/netlink.py A/model/rows.py", "network_* wire conntrack firewall data_path_guard"),
     ("A/dataplane/* A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),

@@ -21,12 +21,12 @@ from msgspec.structs import replace
 
 from swarm_agent.engine import EngineHttp
 from swarm_agent.model import times
-from swarm_agent.model.backup_messages import JobOrder, Part, PartResult
+from swarm_agent.model.backup_messages import JobOrder, OffsiteOrder, Part, PartResult
 from swarm_agent.model.backups import MAX_LISTED, STATE, JobAction, Snapshot
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.volumes import programs
 
-from . import copies, dump, pause, repository, room
+from . import copies, dump, offsite, pause, repository, room
 from .download import download
 from .errors import BackupError
 from .mirror import Mirror
@@ -103,6 +103,8 @@ class JobRun:
             await programs.delete(leftover)
         work = Path(tempfile.mkdtemp(prefix="work-", dir=self.folder))  # a dead agent's rsync may still be ending
         try:
+            if (part := self.order.parts[0]).offsite is not None:
+                return [await self._offsite(part, part.offsite, work)]
             return await (self._act if self.order.parts[0].mirroring is None else self._mirrored)(
                 self.order.parts, work
             )
@@ -119,6 +121,14 @@ class JobRun:
             if parts[0].job.action is JobAction.RESTORE:
                 return [await self._restore(parts[0], restics[0], work)]
             return [await self._list(parts[0], restics[0])]
+
+    async def _offsite(self, part: Part, order: OffsiteOrder, work: Path) -> PartResult:
+        with repository.opened(order.access, work) as place:
+            restic = Restic(place, offsite.ADVICE)
+            if part.job.action is JobAction.RESTORE:
+                return await self._restore(part, restic, work)
+            job = offsite.OffsiteJob(self.shared.shelves, part, order, restic, work, self.step)
+            return await (job.listing() if part.job.action is JobAction.LIST else job.copy())
 
     async def _mirrored(self, parts: list[Part], work: Path) -> list[PartResult]:
         """Act on this host's copies of repositories in the cluster."""

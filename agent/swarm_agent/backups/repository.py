@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from swarm_agent.model.backup_keys import Keys, read_keys
@@ -46,6 +46,14 @@ class Repository:
     environment: dict[str, str]
     hidden: list[str]
     ssh_log: Path | None = None
+
+    @property
+    def password_file(self) -> str:
+        return self.options[self.options.index("--password-file") + 1]
+
+    def beside(self, folder: Path) -> Repository:
+        """A repository in this folder with the same password. It can copy from this one, because it has its keys."""
+        return replace(self, location=str(folder), options=["--repo", str(folder), *self.options[2:]])
 
 
 @contextlib.contextmanager

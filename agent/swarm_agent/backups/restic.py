@@ -47,14 +47,14 @@ _MISSING = re.compile(
     r"|unable to open config file.*(file does not exist|no such file)"
 )
 """Not just "does not exist": S3 says that of an unknown access key too."""
-_WRONG_KEYS = r"does not exist in our records|signature we calculated does not match"
-_HOPELESS = re.compile(rf"retrying after.*({_WRONG_KEYS}|The specified bucket does not exist)".encode())
+WRONG_KEYS = r"does not exist in our records|signature we calculated does not match"
+_HOPELESS = re.compile(rf"retrying after.*({WRONG_KEYS}|The specified bucket does not exist)".encode())
 """Errors that newer versions would retry for 15 minutes."""
 _ADVICE = {
     "read-only file system": "add the folder to swarm_backup_folders in the inventory, and run site.yml",
     "wrong password": "the secret in swarm.backup.password must hold the password that created the repository",
     "Host key verification failed": "the secret in swarm.backup.keys must hold the server's lines from ssh-keyscan",
-    _WRONG_KEYS: "the server does not accept the keys in the secret of swarm.backup.keys",
+    WRONG_KEYS: "the server does not accept the keys in the secret of swarm.backup.keys",
     "BucketExists: Access Denied": (
         "restic 0.14 cannot create a repository with keys that are limited to a prefix; "
         "run restic init there once, with a newer restic or with keys for the whole bucket"
@@ -76,16 +76,38 @@ class ResticFailed(BackupError):
 class Restic:
     """Each method raises BackupError."""
 
-    def __init__(self, repository: Repository) -> None:
-        self._repository = repository
+    def __init__(self, repository: Repository, advice: Mapping[str, str] | None = None) -> None:
+        """`advice`: what to do about an error that matches a key, instead of the advice for a service's labels."""
+        self._repository, self._advice = repository, {**_ADVICE, **(advice or {})}
 
     async def init(self) -> None:
         await self._run("init")
 
     async def snapshots(self) -> list[Snapshot]:
         """The cluster's backups, newest first. Raises NoRepository."""
-        listed = json.loads(await self._run("snapshots", "--no-lock", "--json", seconds=OPEN_SECONDS)) or []
-        return newest_first(snapshot for snapshot in map(_snapshot, listed) if snapshot is not None)
+        return newest_first(await self.tagged())
+
+    async def tagged(self, *, lock: bool = False, seconds: float | None = None) -> dict[Snapshot, dict[str, str]]:
+        """The same with all their tags. With `lock`, it shows that the repository can be written."""
+        options = ["--json"] if lock else ["--no-lock", "--json"]
+        listed = json.loads(await self._run("snapshots", *options, seconds=seconds or OPEN_SECONDS)) or []
+        return {snapshot: _tags(it) for it in listed if (snapshot := _snapshot(it)) is not None}
+
+    async def add_tags(self, ids: Sequence[str], tags: Mapping[str, str]) -> None:
+        """The snapshots get new ids."""
+        await self._run("tag", "--quiet", "--add", ",".join(f"{name}={text}" for name, text in tags.items()), *ids)
+
+    async def copy_from(self, location: str, ids: Sequence[str]) -> None:
+        """Copy snapshots from a repository with the same password. They keep their times and tags, but not their ids.
+
+        restic skips an id that it cannot read, and still succeeds."""
+        await self._unlock()
+        source = ["--from-repo", location, "--from-password-file", self._repository.password_file]
+        await self._run("copy", "--quiet", *source, *ids)
+
+    async def forget(self, ids: Sequence[str]) -> None:
+        await self._unlock()
+        await self._run("forget", "--quiet", "--prune", *ids[-MAX_EXPIRED:])
 
     async def backup(self, folder: Path, name: str, snapshot: Snapshot) -> None:
         """Store `data` or `dump` of the folder, with the time and tags of `snapshot`. `name` is the volume's."""
@@ -202,7 +224,7 @@ class Restic:
         for secret in self._repository.hidden:
             text = text.replace(secret, "…")
         message = f"restic {verb} failed for {location}: {_summary(text) or f'exit code {code}'}"
-        message += "".join(f"; {advice}" for sign, advice in _ADVICE.items() if re.search(sign, text))
+        message += "".join(f"; {advice}" for sign, advice in self._advice.items() if re.search(sign, text))
         return _Incomplete(message) if (verb, code) == ("backup", INCOMPLETE) else ResticFailed(message)
 
 
@@ -248,9 +270,13 @@ def _summary(errors: str) -> str:
     return "; ".join([line.removeprefix("Fatal: ")[:200] for line in dict.fromkeys(lines) if line][-3:])
 
 
+def _tags(listed: Mapping[str, Any]) -> dict[str, str]:
+    return dict(tag.partition("=")[::2] for tag in listed.get("tags") or ())
+
+
 def _snapshot(listed: Mapping[str, Any]) -> Snapshot | None:
     """None for a snapshot that the cluster did not write."""
-    tags = dict(tag.partition("=")[::2] for tag in listed.get("tags") or ())
+    tags = _tags(listed)
     try:
         return Snapshot(
             id=listed["id"],

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from swarm_agent import __version__
 
-from . import cluster, encryption, image, limits, network, notify, route, state, state_file, top, ui, volume
+from . import cluster, encryption, image, limits, network, notify, offsite, route, state, state_file, top, ui, volume
 from .client import Agent, CommandError, Commands
 
 DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
@@ -30,7 +30,9 @@ def build_parser() -> argparse.ArgumentParser:
 
 def add_commands(commands: Commands) -> None:
     """Add all verbs. The command `swarm` adds them too, so they must also run on macOS."""
-    for module in (cluster, limits, top, image, route, state_file, state, network, encryption, volume, notify, ui):
+    for module in (
+        cluster, limits, top, image, route, state_file, state, offsite, network, encryption, volume, notify, ui,
+    ):  # fmt: skip
         module.add_commands(commands)
 
 

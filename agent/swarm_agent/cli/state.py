@@ -13,7 +13,7 @@ from pathlib import Path
 from rich.console import Console
 
 from swarm_agent.model.backup_labels import KEEP, KEYS, PASSWORD, REPOSITORY, SCHEDULE
-from swarm_agent.model.backups import STATE
+from swarm_agent.model.backups import STATE, STATE_KEEP, STATE_SCHEDULE
 from swarm_agent.model.errors import ClusterError
 
 from . import backup as volume_backups
@@ -30,8 +30,8 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--repository", required=True, help="cluster, s3:URL, sftp://USER@HOST/PATH or /FOLDER")
     parser.add_argument("--password", required=True, metavar="SECRET", help="the name of the secret with the password")
     parser.add_argument("--keys", metavar="SECRET", help="the name of the secret with the keys for S3 or SFTP")
-    parser.add_argument("--schedule", default="@hourly", help="a cron expression, in UTC (default: %(default)s)")
-    parser.add_argument("--keep", default="last=24,daily=7", help="as in swarm.backup.keep (default: %(default)s)")
+    parser.add_argument("--schedule", default=STATE_SCHEDULE, help="a cron expression, in UTC (default: %(default)s)")
+    parser.add_argument("--keep", default=STATE_KEEP, help="as in swarm.backup.keep (default: %(default)s)")
     add_command(actions, "off", off, "make no more state backups")
     either = add_command(actions, "backup", backup, "make a state backup now").add_mutually_exclusive_group()
     either.add_argument("--init", action="store_true", help="create the repository again if it is gone")

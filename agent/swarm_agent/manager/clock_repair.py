@@ -25,6 +25,7 @@ from swarm_agent.model.backups import BackupState
 from swarm_agent.model.certificates import Certificate
 from swarm_agent.model.extensions import schedule
 from swarm_agent.model.objects import Cluster, Node, Service, Task
+from swarm_agent.model.offsite import Offsite
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.store import Store
@@ -48,7 +49,11 @@ PAST: dict[type[Any], tuple[str, ...]] = {
     ),
     Node: ("updated_at",),
     Volume: ("updated_at", "arriving_since", "move.started_at", "move.phase_at", "last_move.ended_at"),
-    BackupState: ("updated_at", "scheduled_to", "covered_to", "job.started_at"),
+    BackupState: (
+        "updated_at", "scheduled_to", "covered_to", "job.started_at", "offsite.ended_at", "offsite.checked_at",
+        "offsite.behind_since",
+    ),
+    Offsite: ("claimed_at",),
     Certificate: ("updated_at",),
     Cluster: ("updated_at", "gossip_changed_at"),
 }  # fmt: skip

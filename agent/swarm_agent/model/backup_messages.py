@@ -30,6 +30,14 @@ class Mirroring(msgspec.Struct, frozen=True, kw_only=True):
     keepers: list[Source] = []
 
 
+class OffsiteOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """A volume's off-site repository. See `Offsite`."""
+
+    access: Access
+    writers: list[str]
+    check: bool = False  # make sure that no file is missing
+
+
 class RepositoryGrant(msgspec.Struct, frozen=True, order=True):
     """Admits a node to this host's copy of one repository during one job."""
 
@@ -49,6 +57,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     access: Access
     mirroring: Mirroring | None = None
     spared: list[str] = []  # the jobs whose backups stay, and take no place of the plan's `keep`
+    offsite: OffsiteOrder | None = None
 
 
 class JobOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,6 +87,7 @@ class PartResult(msgspec.Struct, frozen=True, kw_only=True):
     identity: str = ""  # of a repository in the cluster
     keeper: str = ""  # the node that took the second copy
     copy_error: str = ""  # why other nodes did not
+    foreign_at: str = ""  # see OffsiteCopy
 
 
 class JobProgress(msgspec.Struct, frozen=True, kw_only=True):

@@ -26,6 +26,9 @@ CLUSTER = "cluster"
 STATE = "_state"
 """The id and the name under which the cluster's own state is backed up. No volume can have that name."""
 
+STATE_SCHEDULE, STATE_KEEP = "@hourly", "last=24,daily=7"
+"""The defaults of state backups."""
+
 
 class BackupPlan(Object, frozen=True):
     """What a service's labels ask for. `password_secret` and `keys_secret` are names."""
@@ -53,13 +56,18 @@ class Snapshot(Object, frozen=True):
     # The host whose own disk has it; "" if none does. None: not known. From level 4 on, and only for a folder.
     hostname: str | None = None
     number: int = 0  # above those of all earlier backups in the repository; 0 below level 5
-    offsite: bool = False  # it is in the off-site copy. From level 5 on.
+    offsite: bool = False  # it is in the off-site copy, with another id than at its source. From level 5 on.
     repository: str = ""  # the former repository that has it; "" is the present one. From level 5 on.
 
     @property
     def is_from_elsewhere(self) -> bool:
         """Whether it was found outside the volume's present repository."""
         return self.offsite or bool(self.repository)
+
+    @property
+    def origin(self) -> tuple[str, str, str]:
+        """Equal for a backup and its off-site copy."""
+        return self.series, self.job, self.time
 
     @property
     def order(self) -> tuple[int, str]:
@@ -76,6 +84,7 @@ class JobAction(enum.StrEnum):
     LIST = "list"
     RESTORE = "restore"
     COPY = "copy"  # gives a repository in the cluster its two copies again; any other job replaces it
+    OFFSITE = "offsite"  # see OffsiteCopy.job
 
 
 class Job(Object, frozen=True):
@@ -98,6 +107,7 @@ class Job(Object, frozen=True):
     # For a repository in the cluster. These nodes admit the job's host to it.
     holders: list[str] = []  # the other nodes that have a copy
     keepers: list[str] = []  # the nodes that may take the second copy, best first
+    offsite: bool = False  # a listing or a restore reads the off-site repository
 
 
 class JobOutcome(Object, frozen=True):
@@ -184,6 +194,27 @@ class BackupSearch(Object, frozen=True):
         return replace(self, job="", places=places)
 
 
+class OffsiteCopy(Object, frozen=True):
+    """What the leader knows of one off-site repository. From level 5 on."""
+
+    snapshots: list[Snapshot] = []  # newest first
+    held: bool = False  # it has held backups, so its absence is an error
+    foreign_at: str = ""  # the time of its newest backup from another writer; see Offsite.writers
+    job: Job | None = None  # copies, expires and checks
+    job_round: int = 0  # Offsite.round when the job began
+    job_checks: bool = False
+    job_wants: str = ""  # the id of the backup that was the last one then
+    round: int = 0  # that of the last job that ended
+    ended_at: str = ""
+    error: str = ""
+    writer: str = ""  # of the last job that succeeded
+    checked_at: str = ""
+    behind_since: str = ""
+    description: str = ""  # see offsite_steps.description
+    state_number: int = 0  # state backups from this number on have that description
+    asked: str = ""  # for the state: the last reason for which a backup was made due
+
+
 class BackupState(Stored, frozen=True):
     """The backups of one volume, whose id it shares, or of `STATE`. It outlives the service, so that the data can be
     restored. Index: "node_id" (of the job)."""
@@ -212,3 +243,4 @@ class BackupState(Stored, frozen=True):
     copies: list[RepositoryCopy] = []  # as the nodes last reported them
     copy_error: str = ""  # why they are not where they belong
     copy_at: str = ""  # no copy job starts before this time
+    offsite: OffsiteCopy | None = None

@@ -15,6 +15,7 @@ from .deployments import Deployment, KeptService, Retired
 from .image_copies import ImageRecord
 from .notifications import AlertReceiver
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
+from .offsite import Offsite
 from .router_state import RouterState
 from .routes import is_router, routing
 from .runs import is_run
@@ -103,6 +104,7 @@ KINDS: dict[Kind, Traits] = {
         listed=False,
     ),
     BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
+    Offsite: Traits(listed=False),
     Deployment: Traits(indexes={"stack": lambda one: (one.stack,)}, listed=False),
     KeptService: Traits(
         indexes={

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.management.server.signing import sign
+from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
@@ -139,6 +140,7 @@ def take_over(tx: Tx, state: SavedState, hostname: str) -> None:
         spec, description = NodeSpec(availability="active"), NodeDescription(hostname=hostname)
         tx.create(as_leader(Node(id=state.node_id, spec=spec, description=description), state))
     sole_manager(tx, state.node_id)
+    offsite.after_restore(tx)
     for cluster in tx.all(Cluster):
         if state.node_id in cluster.blacklisted:
             kept = {id_: until for id_, until in cluster.blacklisted.items() if id_ != state.node_id}

@@ -10,17 +10,18 @@ from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.backup_api import BackupHealth
 from swarm_agent.model.backups import BackupState
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.offsite import Offsite
 from swarm_agent.model.volume_api import CopyInfo, VolumeInfo
 from swarm_agent.model.volume_labels import mounts_of
 from swarm_agent.model.volume_messages import MovePhase
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.view import Change, Reader
 
-from . import state_backups
+from . import offsite, state_backups
 from .rows import GroupedRows
 from .schema import BackupRow, MoveRow, Problem, VolumeRow
 
-_SHARED = (Node, Volume, HostVolumes, BackupState)  # kinds that can change any volume
+_SHARED = (Node, Volume, HostVolumes, BackupState, Offsite)  # kinds that can change any volume
 _STEPS: dict[str, str] = {
     MovePhase.PREPARE: "measuring the data",
     MovePhase.COPY: "copying while its tasks run",
@@ -67,7 +68,7 @@ class VolumeRows(GroupedRows[VolumeRow]):
     def _refresh_volumes(self, view: Reader, now: int) -> dict[str, VolumeRow | None]:
         volumes = [(info, health(view, info.id, now)) for info in listing(view)]
         self._problems = [problem for volume in volumes for problem in _problems_of(*volume)]
-        self._problems += state_backups.problems(view, now)
+        self._problems += state_backups.problems(view, now) + offsite.problems(view, now)
         return self.put("all", (_row(view, *volume) for volume in volumes))
 
 

@@ -79,6 +79,9 @@ RIGHT: dict[str, Any] = {
     "/swarm/init": {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "10.1.1.1", "Spec": {}, "SubnetSize": 24},
     "/swarm/join": {"ListenAddr": "0.0.0.0:2377", "RemoteAddrs": ["10.1.1.1:2377"], "JoinToken": "t"},
     "/swarm/unlock": {"UnlockKey": "SWMKEY-1-x"},
+    # No valid address, because the handler would connect to it.
+    "/swarm-agent/v1/offsite": {"Repository": "cluster", "Keys": "k", "Password": "p", "DryRun": True},
+    "/swarm-agent/v1/offsite/sync": {"Init": True, "Resume": True},
     "/swarm-agent/v1/state-backups": {"Labels": {"swarm.backup.repository": "cluster", "swarm.backup.password": "s"}},
     "/swarm-agent/v1/volumes/{id}/backups": {"Init": True},
     "/swarm-agent/v1/volumes/{id}/backups/refresh": {"Node": "n"},

@@ -16,7 +16,7 @@ from swarm_agent.identity.state import FORMAT, StateError, StateFolder
 from swarm_agent.manager.control import levels
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.kinds import BY_NAME, KINDS
-from swarm_agent.model.levels import CURRENT, V0_5
+from swarm_agent.model.levels import CURRENT, V0_5, V0_7
 from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
 from swarm_agent.model.requests import RestoreRequest
 from swarm_agent.model.route_messages import RouteTable
@@ -95,6 +95,7 @@ def test_every_recorded_release_is_tested_and_has_every_kind(release):
     expected = set(expected) - (
         set() if LEVELS[release.name] > V0_5 else {"deployment", "kept service", "retired", "image", "alert receiver"}
     )
+    expected -= set() if LEVELS[release.name] >= V0_7 else {"offsite"}
     assert expected <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
 
 

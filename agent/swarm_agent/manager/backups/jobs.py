@@ -22,7 +22,7 @@ from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import keepers, places
+from . import keepers, offsite, places
 from .cluster_state import find_subject
 
 ATTEMPTS = 3  # of a scheduled backup
@@ -76,9 +76,17 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
         raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
     if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
         # The host cannot list the backups that stayed on a former owner's disk.
-        job = replace(job, number=1 + places.highest_number(state))
-    job = keepers.with_peers(tx, places.as_read_by(state, job), volume, job)
+        job = replace(job, number=next_number(state))
+    if job.offsite or (job.snapshot is not None and job.snapshot.offsite):
+        offsite.required(tx)
+        job = replace(job, offsite=True)
+    else:
+        job = keepers.with_peers(tx, places.as_read_by(state, job), volume, job)
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
+
+
+def next_number(state: BackupState) -> int:
+    return 1 + max([places.highest_number(state), *(it.number for it in offsite.copy_of(state).snapshots)])
 
 
 def start_backup(
@@ -132,6 +140,18 @@ def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Sta
         stayed = node.id != volume.node_id and all(it.node_id == volume.node_id for it in state.copies)
     begin(tx, volume, replace(job, may_create=stayed or places.may_be_missing(state, host)))
     return Started(job=job.id, volumes=[volume.name], hostname=host)
+
+
+def start_offsite_listing(tx: Tx, volume: Volume, rng: random.Random) -> Started:
+    """Let a manager read the volume's off-site repository. Raises Conflict."""
+    state, managers = state_of(tx, volume), offsite.managers(tx)
+    if not offsite.applies(tx, state):
+        raise Conflict(f"the backups of volume {volume.name} have no off-site copy; see swarmctl offsite status")
+    if not managers:
+        raise Conflict("all managers are down")
+    job = Job(id=new_id(rng), action=JobAction.LIST, node_id=managers[0].id, started_at=tx.now, offsite=True)
+    begin(tx, volume, replace(job, may_create=not offsite.copy_of(state).held))
+    return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, job.node_id))
 
 
 def start_copy(tx: Tx, volume: Volume, rng: random.Random) -> None:

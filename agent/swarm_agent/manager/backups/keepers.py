@@ -17,6 +17,7 @@ from swarm_agent.model.times import seconds_between
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
+from . import offsite
 from .cluster_state import subject
 
 COPIES = 2
@@ -78,7 +79,11 @@ def _ranked(view: Reader, state: BackupState, volume: Volume) -> list[str]:
             zlib.crc32(f"{node.id}{volume.name}".encode()),  # spreads the volumes over the hosts
         )
 
-    return [node.id for node in sorted(view.all(Node), key=rank) if not node_is_lost(node)]
+    nodes = [node for node in sorted(view.all(Node), key=rank) if not node_is_lost(node)]
+    if offsite.applies(view, state):  # a manager that keeps a copy need not fetch one for each off-site job
+        best = next((it for it in nodes if it.manager_status and not is_drained(it) and not disk_is_short(it)), None)
+        nodes.sort(key=lambda node: node is not best)
+    return [node.id for node in nodes]
 
 
 def _is_settled(view: Reader, state: BackupState, volume: Volume) -> bool:
@@ -135,7 +140,7 @@ def not_handed_over(view: Reader, node_id: str) -> list[str]:
 
 def problem(state: BackupState) -> str:
     """What a user must put right; "" if nothing."""
-    if state.plan.repository != CLUSTER or state.last is None:
+    if state.plan.repository != CLUSTER or state.last is None or state.last.is_from_elsewhere:
         return ""
     if state.job is None and not any(it.has(state.last) for it in state.copies):
         return "no host has the last backup any more; make a new one"
@@ -145,6 +150,8 @@ def problem(state: BackupState) -> str:
 def warning(view: Reader, state: BackupState, volume: Volume) -> str:
     """Why the loss of the volume's owner would take the last backup too; "" if it would not."""
     if state.plan.repository != CLUSTER or state.last is None or holders_of(view, state, state.last) - {volume.node_id}:
+        return ""
+    if offsite.applies(view, state) and not offsite.is_behind(state):
         return ""
     advice = "; add a host, or use a repository off the site" if len(view.all(Node)) == 1 else ""
     return f"no running host besides {volume.hostname} has the last backup{advice}"

@@ -13,17 +13,18 @@ from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.backup_messages import BackupReport, JobProgress
-from swarm_agent.model.backups import STATE, BackupState
+from swarm_agent.model.backups import STATE, BackupState, Job
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.levels import V0_7
-from swarm_agent.model.objects import Service
+from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.offsite import Offsite
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, jobs, keepers, places, search, steps
+from . import cluster_state, jobs, keepers, offsite, offsite_steps, places, search, steps
 from .cluster_state import subject
 
 log = logging.getLogger(__name__)
@@ -36,7 +37,7 @@ class BackupLoop(SingleLoop):
     """Runs on the leader."""
 
     NAME = "backups"
-    KINDS = (Service, Volume, BackupState)
+    KINDS = (Service, Volume, BackupState, Offsite, Secret)
 
     def __init__(self, store: Store, reports: HostReports, *, clock: Clock, rng: random.Random) -> None:
         super().__init__(store)
@@ -65,6 +66,9 @@ class BackupLoop(SingleLoop):
                 await self._start(volume.id, use)
             elif known is not None and keepers.needs_copy(self._store.view(), known, volume, now):
                 await self._store.update(partial(jobs.start_copy, volume=volume, rng=self._rng))
+        for volume in volumes if offsite.setting(self._store.view()) is not None else ():
+            if self._copied_off_site(self._store.view(), volume.id, now) is not None:
+                await self._store.update(partial(self._advance_offsite, volume))
         self.every = PERIOD if self._store.view().all(BackupState) else None
 
     def _advance(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
@@ -77,12 +81,28 @@ class BackupLoop(SingleLoop):
             return tx.create(state)
         if state.plan.repository != known.plan.repository and levels.current(tx) >= V0_7 and volume_id != STATE:
             state = places.after_change(known, state)
-        progress = self._progress(state)
+        progress = self._progress(state.job)
         state = steps.follow(
             tx, state, volume, None if self._is_early(state, volume, progress) else progress, self._rng
         )
         state = self._observed(tx, state, volume)
         return tx.update(state) if state != known else known
+
+    def _copied_off_site(self, view: Reader, volume_id: str, now: str) -> BackupState | None:
+        """The state after the next step of its off-site copy; None if there is no step."""
+        volume, known = subject(view, volume_id), view.get(BackupState, volume_id)
+        if volume is None or known is None:
+            return None
+        progress = self._progress(offsite.copy_of(known).job)
+        state = offsite_steps.advanced(view, known, volume, progress, now, self._rng)
+        return state if state != known else None
+
+    def _advance_offsite(self, volume: Volume, tx: Tx) -> None:
+        if (state := self._copied_off_site(tx, volume.id, tx.now)) is not None:
+            before, error = tx.get(BackupState, volume.id), offsite.copy_of(state).error
+            if before is not None and error not in ("", offsite.copy_of(before).error):
+                log.warning("the off-site copy of %s failed: %s", volume.name, error)
+            tx.update(state)
 
     def _observed(self, view: Reader, state: BackupState, volume: Volume) -> BackupState:
         return keepers.observed(view, state, volume, self._reports.latest(BackupReport))
@@ -100,11 +120,11 @@ class BackupLoop(SingleLoop):
             self._waiting[volume.id] = since
         return volume.id in self._waiting
 
-    def _progress(self, state: BackupState) -> JobProgress | None:
+    def _progress(self, job: Job | None) -> JobProgress | None:
         """Only the job's own host can report on it."""
-        if state.job is None or (report := self._reports.latest(BackupReport).get(state.job.node_id)) is None:
+        if job is None or (report := self._reports.latest(BackupReport).get(job.node_id)) is None:
             return None
-        return next((progress for progress in report.jobs if progress.id == state.job.id), None)
+        return next((progress for progress in report.jobs if progress.id == job.id), None)
 
     async def _start(self, volume_id: str, use: plans.Coverage) -> None:
         def start(tx: Tx, error: str = "") -> None:

@@ -11,12 +11,13 @@ from swarm_agent.manager.feeds import Feed
 from swarm_agent.model.backup_messages import Access, BackupOrders, JobOrder, Mirroring, Part, RepositoryGrant
 from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction
 from swarm_agent.model.objects import Node
+from swarm_agent.model.offsite import Offsite
 from swarm_agent.model.transfers import Source
 from swarm_agent.model.volume_messages import DataOrigin
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import places, spared
+from . import offsite, places, spared
 from .cluster_state import subject
 
 
@@ -31,23 +32,37 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
             with contextlib.suppress(ValueError):  # a secret is gone, so the loop ends the job
                 part = _part(view, places.as_read_by(state, state.job), state.job, volume)
                 parts.setdefault(state.job.id, []).append(part)
+    parts |= _offsite_parts(view, node)
     if not parts and not view.all(BackupState):
         return None
     orders = [JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
     return BackupOrders(orders=orders, grants=_grants(view, node))
 
 
+def _offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
+    parts = {}
+    for state in view.all(BackupState) if node.manager_status is not None else ():
+        job = offsite.copy_of(state).job
+        if job is not None and job.node_id == node.id and (volume := subject(view, state.id)) is not None:
+            with contextlib.suppress(ValueError):
+                order = replace(offsite.order(view, state, volume.name), check=offsite.copy_of(state).job_checks)
+                parts[job.id] = [replace(_part(view, state, job, volume), offsite=order)]
+    return parts
+
+
 def _part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
     access = Access(CLUSTER, b"") if job.action is JobAction.COPY else plans.access(view, state.plan, volume.name)
+    order = offsite.order(view, state, volume.name) if job.offsite else None
     return Part(
         volume_id=volume.id,
         name=volume.name,
         series=state.series,
         job=replace(job, step=""),
         plan=state.plan,
-        access=access,
+        access=order.access if order is not None else access,
+        mirroring=_mirroring(view, state, job) if state.plan.repository == CLUSTER and order is None else None,
+        offsite=order,
         spared=spared.of_volume(view, state, volume.name),
-        mirroring=_mirroring(view, state, job) if state.plan.repository == CLUSTER else None,
     )
 
 
@@ -58,7 +73,7 @@ def _mirroring(view: Reader, state: BackupState, job: Job) -> Mirroring:
     needed = job.snapshot or state.last
     return Mirroring(
         identity=state.identity,
-        needed=needed.id if needed else "",
+        needed=needed.id if needed and not needed.offsite else "",
         holders=hosts(job.holders),
         keepers=hosts(job.keepers),
     )
@@ -68,8 +83,9 @@ def _grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     return sorted(
         RepositoryGrant(volume.name, job.id, job.node_id)
         for state in view.all(BackupState)
-        if (job := state.job) and node.id in (*job.holders, *job.keepers) and (volume := subject(view, state.id))
+        for job in (state.job, offsite.copy_of(state).job)
+        if job and node.id in (*job.holders, *job.keepers) and (volume := subject(view, state.id))
     )
 
 
-FEED = Feed(kinds=(BackupState, Volume), compute=orders_for)
+FEED = Feed(kinds=(BackupState, Volume, Offsite), compute=orders_for)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 import re
 
@@ -20,9 +21,10 @@ from swarm_agent.model.backups import (
     Job,
     JobAction,
     JobOutcome,
+    OffsiteCopy,
     Snapshot,
 )
-from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.errors import ClusterError, Conflict
 from swarm_agent.model.levels import V0_6, V0_7
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
@@ -30,7 +32,7 @@ from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, jobs, places, restores, search
+from . import cluster_state, jobs, offsite, places, restores, search
 from .health import due_after
 
 DOWN_FOR = 60.0
@@ -67,6 +69,8 @@ def declare_state(tx: Tx, plan: BackupPlan | None) -> None:
     known = tx.get(BackupState, STATE)
     if plan == (known.plan if known is not None else None):
         return
+    if plan is None and offsite.setting(tx) is not None:
+        raise Conflict("the off-site copy needs the state backups; turn it off first with swarmctl offsite off")
     if plan is None:
         tx.delete(BackupState, STATE)
     elif known is None:
@@ -93,7 +97,7 @@ def follow(tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | N
         return _finished(tx, state, job, volume, result, rng)
     if obstacle:
         return jobs.ended(state, tx.now, obstacle)
-    return replace(state, job=replace(job, step=_text(progress.step))) if progress is not None else state
+    return replace(state, job=replace(job, step=printable(progress.step))) if progress is not None else state
 
 
 def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
@@ -103,6 +107,8 @@ def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
         return "the volume was moved or replaced meanwhile"
     try:
         plans.access(tx, places.plan_of(state, job.repository), volume.name)
+        if job.offsite:
+            offsite.order(tx, state, volume.name)
     except ValueError as error:
         return str(error)
     return _gone(tx, job, tx.now)
@@ -119,12 +125,14 @@ def _gone(view: Reader, job: Job, now: str) -> str:
 def _finished(
     tx: Tx, state: BackupState, job: Job, volume: Volume, result: PartResult, rng: random.Random
 ) -> BackupState:
-    error = _text(result.error)
+    error = printable(result.error)
     if job.action is JobAction.COPY:
-        return jobs.ended(state, tx.now, error or _text(result.copy_error))
+        return jobs.ended(state, tx.now, error or printable(result.copy_error))
     listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _checked(tx, it))]
     if result.snapshots is not None and not error:
-        state = search.answered(state, volume, job, listed, replace(result, copy_error=_text(result.copy_error)))
+        state = search.answered(state, volume, job, listed, replace(result, copy_error=printable(result.copy_error)))
+    if job.offsite and job.action is JobAction.LIST:
+        return jobs.ended(replace(state, offsite=with_offsite_list(tx, offsite.copy_of(state), result)), tx.now, error)
     if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity) and not job.repository:
         state = replace(state, identity=result.identity)
     if result.snapshots is not None and not job.repository:
@@ -145,7 +153,7 @@ def _finished(
 
 def _uncopied(state: BackupState, host: str, result: PartResult) -> BackupState:
     """The state after a backup that reached no second host. Its command fails, and a copy job mends it."""
-    reason = _text(result.copy_error) or "all other hosts are down"
+    reason = printable(result.copy_error) or "all other hosts are down"
     outcome, *earlier = state.outcomes
     error = "; ".join(filter(None, (outcome.error, f"the backup is only on {host}: {reason}")))
     return replace(state, copy_error=reason, outcomes=[replace(outcome, error=error), *earlier])
@@ -156,6 +164,17 @@ def _with_list(tx: Tx, state: BackupState, listed: list[Snapshot], host: str, *,
     place = (host if on_host else "") if is_placed else None
     state = replace(state, snapshots=places.merged(state.snapshots, listed, host, place), listed_at=tx.now)
     return replace(state, last=_placed(state, state.last))
+
+
+def with_offsite_list(view: Reader, copy: OffsiteCopy, result: PartResult) -> OffsiteCopy:
+    if result.snapshots is None:
+        return copy
+    checked = (_checked(view, it) for it in result.snapshots[:MAX_LISTED])
+    listed = [replace(it, offsite=True) for it in checked if it is not None]
+    foreign_at = ""
+    with contextlib.suppress(ValueError, OverflowError, OSError):
+        foreign_at = rfc3339(parse_rfc3339(result.foreign_at))
+    return replace(copy, snapshots=listed, held=copy.held or bool(listed), foreign_at=foreign_at)
 
 
 def _placed(state: BackupState, snapshot: Snapshot | None) -> Snapshot | None:
@@ -180,7 +199,7 @@ def _installing(tx: Tx, state: BackupState, job: Job, target: Volume | None) -> 
     return jobs.ended(state, tx.now, f"{gone}; it finishes the restore when it returns") if gone else state
 
 
-def _text(text: str) -> str:
+def printable(text: str) -> str:
     return "".join(letter if letter.isprintable() else " " for letter in text[:MAX_TEXT])
 
 

@@ -135,6 +135,7 @@ def with_new_data(tx: Tx, volume: Volume, node_id: str, origin: DataOrigin, copy
     seen = [it.marker.generation for it in found_anywhere(tx, volume.name).values() if it.marker is not None]
     if (backups := tx.get(BackupState, volume.id)) is not None:
         known = [*backups.snapshots, *(backups.search.snapshots if backups.search is not None else ())]
+        known += backups.offsite.snapshots if backups.offsite is not None else []
         seen += [it.generation for it in known if it.series == backups.series or it.series.startswith(volume.id)]
     generation = max([volume.generation, *seen]) + 1
     return replace(

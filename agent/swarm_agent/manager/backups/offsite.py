@@ -1,0 +1,145 @@
+"""What the store says about the off-site copy, and the changes that users make to it (docs/design/backups.md)."""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import random
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.predicates import is_drained, node_is_lost
+from swarm_agent.model.backup_messages import Access, OffsiteOrder
+from swarm_agent.model.backups import CLUSTER, STATE, BackupState, OffsiteCopy, Snapshot
+from swarm_agent.model.errors import BadRequest, Conflict
+from swarm_agent.model.ids import new_id
+from swarm_agent.model.objects import Cluster, Node, Secret
+from swarm_agent.model.offsite import OFFSITE, Offsite
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+
+def setting(view: Reader) -> Offsite | None:
+    """None if the cluster has no off-site copy."""
+    found = view.get(Offsite, OFFSITE)
+    return found if found is not None and found.repository else None
+
+
+def required(view: Reader) -> Offsite:
+    """Raises Conflict."""
+    if (found := setting(view)) is None:
+        raise Conflict("the cluster has no off-site copy; turn it on with swarmctl offsite set")
+    return found
+
+
+def applies(view: Reader, state: BackupState) -> bool:
+    """Whether these backups are copied off the site."""
+    return setting(view) is not None and (state.id == STATE or state.plan.repository == CLUSTER)
+
+
+def copy_of(state: BackupState) -> OffsiteCopy:
+    return state.offsite or OffsiteCopy()
+
+
+def snapshots(view: Reader, state: BackupState) -> list[Snapshot]:
+    """The off-site backups as they were last listed, newest first."""
+    return copy_of(state).snapshots if applies(view, state) else []
+
+
+def is_behind(state: BackupState) -> bool:
+    """Whether the off-site copy lacks the last backup."""
+    last = state.last
+    if last is None:
+        return False
+    # A restored backup counts as one of the volume's series, whichever it came from.
+    return all((it.job, it.time) != (last.job, last.time) for it in copy_of(state).snapshots)
+
+
+def order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:
+    """What a host needs to open the off-site repository of the volume `name`. Raises ValueError."""
+    if (found := setting(view)) is None or not applies(view, state):
+        raise ValueError("the off-site copy is turned off")
+    password = plans.access(view, state.plan, name).password
+    access = Access(f"{found.repository}/{name}", password, found.secret.encode())
+    return OffsiteOrder(access=access, writers=found.writers)
+
+
+def managers(view: Reader) -> list[Node]:
+    """The nodes that may get the keys for copying and listing, the best first."""
+    found = [it for it in view.find(Node, manages="yes") if not node_is_lost(it)]
+    return sorted(found, key=lambda it: (is_drained(it), it.id))
+
+
+def state_password(view: Reader, given: str) -> bytes:
+    """The password of the state backups; `given` if they are off. Raises BadRequest if the two differ."""
+    state = view.get(BackupState, STATE)
+    secret = view.by_name(Secret, state.plan.password_secret) if state is not None else None
+    if secret is None:
+        return given.strip().encode()
+    known = base64.b64decode(secret.spec.data)
+    if given and not hmac.compare_digest(known.strip(), given.encode().strip()):
+        raise BadRequest(
+            f"the password is not that of the state backups, which is in secret {secret.spec.name}; nothing was changed"
+        )
+    return known
+
+
+def declare(tx: Tx, repository: str, keys: str) -> None:
+    """Set the repository and its keys. State backups must be on."""
+    known = tx.get(Offsite, OFFSITE) or tx.create(Offsite(id=OFFSITE, writers=[tx.all(Cluster)[0].id]))
+    if known.repository != repository:
+        _forget_copies(tx)
+        known = replace(known, claimed_at=known.claimed_at if known.paused else tx.now)
+    tx.update(replace(known, repository=repository, secret=keys, round=known.round + 1))
+
+
+def turn_off(tx: Tx, rng: random.Random) -> None:
+    """Nothing is deleted off the site."""
+    if (known := setting(tx)) is not None:
+        _forget_copies(tx)
+        tx.update(replace(_claimed(tx, known, rng), repository="", secret=""))
+
+
+def _forget_copies(tx: Tx) -> None:
+    for state in tx.all(BackupState):
+        if state.job is not None and state.job.offsite and not state.job.committed:
+            raise Conflict(f"a {state.job.action} reads the off-site copy; try again afterwards")
+        if state.offsite is not None:
+            tx.update(replace(state, offsite=None))
+
+
+def sync(tx: Tx, rng: random.Random, *, init: bool, resume: bool) -> None:
+    """Ask for a new state backup, and for a copy and a check of each repository. Raises Conflict."""
+    known = required(tx)
+    if known.paused and not resume:
+        raise Conflict(f"the off-site copy is paused: {PAUSED}")
+    for state in tx.all(BackupState):
+        changed = replace(state, offsite=replace(copy_of(state), held=False)) if init else state
+        if known.paused and state.id == STATE and state.plan.repository == CLUSTER:
+            changed = replace(changed, last=None)  # so the next backup may create the repository that the hosts took
+        if changed != state:
+            tx.update(changed)
+    known = _claimed(tx, known, rng) if resume else known
+    tx.update(replace(known, round=known.round + 1))
+
+
+PAUSED = (
+    "this cluster was restored from a backup, and the former one may still write to the repository; "
+    "if that one is gone for good, run swarmctl offsite resume"
+)
+
+
+def _claimed(tx: Tx, known: Offsite, rng: random.Random) -> Offsite:
+    writers = [*known.writers, new_id(rng)] if known.paused else known.writers
+    return replace(known, writers=writers, claimed_at=tx.now, paused=False)
+
+
+def after_restore(tx: Tx) -> None:
+    """Pause the copy in a state that was just restored. It may be a trial beside the cluster that it came from."""
+    if (known := tx.get(Offsite, OFFSITE)) is None:
+        return
+    tx.update(replace(known, paused=True))
+    for state in tx.all(BackupState):
+        if state.offsite is not None and state.offsite.job is not None:
+            tx.update(replace(state, offsite=replace(state.offsite, job=None)))

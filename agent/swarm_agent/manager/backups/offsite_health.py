@@ -1,0 +1,117 @@
+"""Whether the off-site copy is in step, and what it lacks. It reads only the store. Pure."""
+
+from __future__ import annotations
+
+from swarm_agent.model import volume_labels
+from swarm_agent.model.backups import STATE, BackupState, JobAction, Snapshot
+from swarm_agent.model.objects import Service
+from swarm_agent.model.offsite import Offsite, OffsiteHealth, OffsiteStatus
+from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.view import Reader
+
+from . import offsite, offsite_steps
+from .cluster_state import subject
+from .health import GRACE, GRACE_WHILE_RUNNING
+from .offsite import copy_of
+
+UNCHECKED = int(2 * offsite_steps.CHECK_EVERY) * SECOND
+"""A copy that no host has looked at for so long counts as late."""
+
+
+def status(view: Reader, now: int) -> OffsiteStatus:
+    """`now`: nanoseconds since the epoch."""
+    setting, of_state = offsite.setting(view), view.get(BackupState, STATE)
+    password = of_state.plan.password_secret if of_state is not None else ""
+    if setting is None:
+        return OffsiteStatus(password_secret=password)
+    ids = [STATE, *(it.id for it in sorted(view.all(Volume), key=lambda it: it.name))]
+    copies = [health(view, id_, now) for id_ in ids] + _unmanaged(view)
+    return OffsiteStatus(repository=setting.repository, paused=setting.paused, password_secret=password, copies=copies)
+
+
+def _unmanaged(view: Reader) -> list[OffsiteHealth]:
+    names = set()
+    for service in view.all(Service):
+        if not volume_labels.is_managed(service.spec.labels):
+            names |= {mount.source for mount in volume_labels.local_mounts(service.spec.task_template)}
+    names -= {it.name for it in view.all(Volume)}
+    return [OffsiteHealth(volume=name, reason="it is not managed, so it has no backups") for name in sorted(names)]
+
+
+def newest(view: Reader, volume_id: str) -> Snapshot | None:
+    """The newest backup of the present data that a restore would find after the loss of all hosts."""
+    state = view.get(BackupState, volume_id)
+    if state is None or (volume_id != STATE and not _is_described(view, state)):
+        return None
+    own = [it for it in offsite.snapshots(view, state) if it.series == state.series]
+    return max(own, key=lambda it: (it.generation, it.order), default=None)
+
+
+def _is_described(view: Reader, state: BackupState) -> bool:
+    """Whether the newest off-site state backup knows this volume and its password."""
+    saved, copy = newest(view, STATE), copy_of(state)
+    return saved is not None and bool(copy.description) and saved.number >= copy.state_number
+
+
+def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
+    setting, state, volume = offsite.setting(view), view.get(BackupState, volume_id), subject(view, volume_id)
+    name = volume.name if volume is not None else volume_id
+    if setting is None:
+        return OffsiteHealth(volume=name, reason="the cluster has no off-site copy")
+    if state is None or volume is None:
+        return OffsiteHealth(volume=name, reason="it has no backups")
+    if not offsite.applies(view, state):
+        return OffsiteHealth(volume=name, reason=f"its backups go to {state.plan.repository}")
+    if not offsite_steps.can_open(view, state, volume):
+        return OffsiteHealth(volume=name, reason=f"the secret {state.plan.password_secret} with its password is gone")
+    copy, last = copy_of(state), newest(view, volume_id)
+    if setting.paused:
+        return OffsiteHealth(volume=name, state="paused", last=last)
+    word, problem = _verdict(view, setting, state, now)
+    is_busy = _is_busy(view, setting, state)
+    return OffsiteHealth(
+        volume=name,
+        state="copying" if is_busy and not problem else word,
+        busy=is_busy,
+        last=last,
+        problem=problem,
+        step=copy.job.step if copy.job is not None else "",
+    )
+
+
+def _verdict(view: Reader, setting: Offsite, state: BackupState, now: int) -> tuple[str, str]:
+    copy = copy_of(state)
+    if copy.error:
+        return "failed", copy.error
+    if copy.foreign_at > setting.claimed_at:
+        return "failed", (
+            f"another cluster wrote to {setting.repository} at {copy.foreign_at[:16]}Z, so a restore may take its "
+            "data; turn the off-site copy off in one of them, and run swarmctl offsite resume in the other"
+        )
+    if state.id == STATE and state.failure is not None and offsite_steps.needs_state_backup(view, state):
+        return "failed", f"it needs a new state backup, which failed: {state.failure.error}"
+    if offsite_steps.is_lacking(view, state):
+        since = copy.behind_since or state.updated_at
+        if now > parse_rfc3339(since) + (GRACE_WHILE_RUNNING if copy.job is not None else GRACE):
+            return "late", f"it has lacked the last backup since {since[:16]}Z"
+        return "copying", ""
+    if state.last is None:
+        return "waiting", ""
+    if copy.checked_at and now > parse_rfc3339(copy.checked_at) + UNCHECKED:
+        return "late", f"no manager has checked it since {copy.checked_at[:16]}Z"
+    return "ok" if newest(view, state.id) is not None else "copying", ""
+
+
+def _is_busy(view: Reader, setting: Offsite, state: BackupState) -> bool:
+    copy = copy_of(state)
+    if copy.job is not None:
+        return True
+    if state.id == STATE and offsite_steps.needs_state_backup(view, state):
+        is_running = state.job is not None and state.job.action is not JobAction.COPY
+        is_coming = copy.asked != offsite_steps.request_of(view, state) or (bool(state.retry_at) and not state.failures)
+        if is_running or is_coming:
+            return True
+    if state.last is None:
+        return state.id == STATE and copy.description != offsite_steps.description(view, setting, state)
+    return copy.round != setting.round or (offsite.is_behind(state) and not copy.error)

@@ -1,0 +1,195 @@
+"""The leader's next step for one off-site copy. Pure.
+
+Its job has a place of its own beside `BackupState.job`. So a long upload holds up no backup and no restore."""
+
+from __future__ import annotations
+
+import hashlib
+import random
+
+from msgspec.structs import replace
+
+from swarm_agent.model.backup_messages import JobProgress, PartResult
+from swarm_agent.model.backups import CLUSTER, STATE, BackupState, Job, JobAction, OffsiteCopy
+from swarm_agent.model.ids import new_id
+from swarm_agent.model.objects import Secret
+from swarm_agent.model.offsite import Offsite
+from swarm_agent.model.times import seconds_between
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.view import Reader
+
+from . import jobs, keepers, offsite, steps
+from .offsite import copy_of
+
+AT_ONCE = 2  # jobs of volumes; the state's does not wait for them
+RETRY = 300.0  # seconds after a failure
+CHECK_EVERY = 24 * 3600.0  # seconds within which the leader hears of a repository that is gone or lacks files
+
+
+def advanced(
+    view: Reader, state: BackupState, volume: Volume, progress: JobProgress | None, now: str, rng: random.Random
+) -> BackupState:
+    """`progress` comes from the host of the off-site job."""
+    if (setting := offsite.setting(view)) is None or setting.paused:
+        return state
+    state = replace(state, offsite=_with_description(view, setting, state))
+    state = replace(state, offsite=_followed(view, state, volume, progress, now))
+    if state.id == STATE:
+        state = _with_state_backup(view, state, now)
+    copy = copy_of(state)
+    since = (copy.behind_since or now) if is_lacking(view, state) else ""
+    copy = replace(copy, behind_since=since)
+    if _is_due(view, setting, state, volume, now) and (job := _new_job(view, state, volume, now, rng)) is not None:
+        is_checked = copy.round == setting.round and not _has_passed(copy.checked_at, CHECK_EVERY, now)
+        wanted = state.last.id if state.last is not None else ""
+        copy = replace(copy, job=job, job_round=setting.round, job_checks=not is_checked, job_wants=wanted)
+    return replace(state, offsite=copy)
+
+
+# --- what the state backup must know ---------------------------------------------------------------------------------
+
+
+def description(view: Reader, setting: Offsite, state: BackupState) -> str:
+    """A digest of what a restore needs to find and open these backups. Its change asks for a state backup."""
+    secrets = [view.by_name(Secret, name) for name in (state.plan.password_secret, state.plan.keys_secret)]
+    facts = [state.series, state.plan.repository, *(it.id if it else "" for it in secrets)]
+    facts += [str(setting.round)] if state.id == STATE else []
+    return hashlib.sha256("\n".join(facts).encode()).hexdigest()[:16]
+
+
+def _with_description(view: Reader, setting: Offsite, state: BackupState) -> OffsiteCopy:
+    copy, of_state, digest = copy_of(state), view.get(BackupState, STATE), description(view, setting, state)
+    if digest == copy.description or of_state is None:
+        return copy
+    running = of_state.job.number if of_state.job is not None else 0
+    return replace(copy, description=digest, state_number=max(jobs.next_number(of_state), running + 1))
+
+
+def wanted_number(view: Reader, of_state: BackupState) -> int:
+    """The least number that the last state backup must have.
+
+    A restore takes the highest number, and a restored cluster may not have known all that are off the site."""
+    numbers = [copy_of(it).state_number for it in view.all(BackupState) if it.id != STATE]
+    copy, last = copy_of(of_state), of_state.last
+    others = [it.number + 1 for it in copy.snapshots if last is None or it.origin != last.origin]
+    return max(copy.state_number, *numbers, *others, 0)
+
+
+def needs_state_backup(view: Reader, of_state: BackupState) -> bool:
+    return of_state.last is None or of_state.last.number < wanted_number(view, of_state)
+
+
+def _with_state_backup(view: Reader, state: BackupState, now: str) -> BackupState:
+    """Make a state backup due, once for each reason. If it fails, it is tried again like a scheduled one."""
+    copy = copy_of(state)
+    if state.job is not None and state.job.action is not JobAction.COPY:
+        return state
+    if not needs_state_backup(view, state) or copy.asked == request_of(view, state):
+        return state
+    return replace(state, retry_at=now, failures=0, offsite=replace(copy, asked=request_of(view, state)))
+
+
+def request_of(view: Reader, of_state: BackupState) -> str:
+    return f"{copy_of(of_state).description}-{wanted_number(view, of_state)}"
+
+
+def is_lacking(view: Reader, state: BackupState) -> bool:
+    """Whether something that belongs off the site is not there."""
+    if not offsite.applies(view, state):
+        return False
+    return offsite.is_behind(state) or (state.id == STATE and needs_state_backup(view, state))
+
+
+# --- a running job ---------------------------------------------------------------------------------------------------
+
+
+def _followed(view: Reader, state: BackupState, volume: Volume, progress: JobProgress | None, now: str) -> OffsiteCopy:
+    copy = copy_of(state)
+    if (job := copy.job) is None:
+        return copy
+    result = next((it for it in progress.results if it.volume_id == state.id), None) if progress else None
+    if result is not None:
+        return _finished(view, state, result, now)
+    has_new_keys = copy.job_round != offsite.required(view).round and bool(copy.error)
+    if has_new_keys or _is_read(state) or not can_open(view, state, volume) or not _manages(view, job):
+        return replace(copy, job=None)  # it begins again when it can
+    return replace(copy, job=replace(job, step=steps.printable(progress.step))) if progress is not None else copy
+
+
+def _manages(view: Reader, job: Job) -> bool:
+    return any(it.id == job.node_id for it in offsite.managers(view))
+
+
+def _is_read(state: BackupState) -> bool:
+    """A restore takes no lock, so nothing may be pruned meanwhile."""
+    return state.job is not None and state.job.offsite and state.job.action is JobAction.RESTORE
+
+
+def can_open(view: Reader, state: BackupState, volume: Volume) -> bool:
+    try:
+        offsite.order(view, state, volume.name)
+    except ValueError:
+        return False
+    return True
+
+
+def _finished(view: Reader, state: BackupState, result: PartResult, now: str) -> OffsiteCopy:
+    copy, error = copy_of(state), steps.printable(result.error)
+    copy = replace(steps.with_offsite_list(view, copy, result), job=None, round=copy.job_round, ended_at=now)
+    is_unchanged = state.last is not None and state.last.id == copy.job_wants
+    if not error and is_unchanged and offsite.is_behind(replace(state, offsite=copy)):
+        error = "no running host has the last backup; make a new one"
+    if error:
+        return replace(copy, error=error)
+    checked_at = now if copy.job_checks else copy.checked_at
+    return replace(copy, error="", checked_at=checked_at, behind_since="", writer=offsite.required(view).writers[-1])
+
+
+# --- a new job -------------------------------------------------------------------------------------------------------
+
+
+def _has_passed(since: str, seconds: float, now: str) -> bool:
+    return not since or seconds_between(since, now) >= seconds
+
+
+def _is_due(view: Reader, setting: Offsite, state: BackupState, volume: Volume, now: str) -> bool:
+    copy = copy_of(state)
+    if copy.job is not None or state.job is not None or state.last is None or not can_open(view, state, volume):
+        return False
+    if state.id == STATE:
+        is_coming = "" < state.retry_at <= now  # a state backup
+        if is_coming:
+            return False
+    elif not _has_turn(view, setting):
+        return False
+    if copy.round != setting.round:
+        return True
+    if copy.error:
+        return _has_passed(copy.ended_at, RETRY, now)
+    return offsite.is_behind(state) or _has_passed(copy.checked_at, CHECK_EVERY, now)
+
+
+def _has_turn(view: Reader, setting: Offsite) -> bool:
+    """The state goes first, because a restore takes a volume's backups only from the writers that its state knows."""
+    of_state = view.get(BackupState, STATE)
+    if of_state is None or copy_of(of_state).writer != setting.writers[-1]:
+        return False
+    return sum(copy_of(it).job is not None for it in view.all(BackupState) if it.id != STATE) < AT_ONCE
+
+
+def _new_job(view: Reader, state: BackupState, volume: Volume, now: str, rng: random.Random) -> Job | None:
+    """A job on a manager, if possible one that has the backups."""
+    managers = [it.id for it in offsite.managers(view)]
+    if not managers or state.last is None:
+        return None
+    is_here = state.plan.repository == CLUSTER
+    holders = keepers.holders_of(view, state, state.last) if is_here else {volume.node_id}
+    node_id = next((it for it in managers if it in holders), managers[0])
+    return Job(
+        id=new_id(rng),
+        action=JobAction.OFFSITE,
+        node_id=node_id,
+        started_at=now,
+        may_create=not copy_of(state).held,
+        holders=sorted(holders) if is_here and node_id not in holders else [],
+    )

@@ -1,0 +1,38 @@
+"""A real SFTP server on this machine: OpenSSH from Debian."""
+
+import contextlib
+import socket
+import subprocess
+
+from tests.support import programs
+from tests.support.waiting import eventually
+
+
+def _new_key(path):
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
+    return " ".join(path.with_suffix(".pub").read_text().split()[:2])
+
+
+@contextlib.contextmanager
+def on_loopback(folder):
+    """Yield the address of the server's root folder, and the text of a keys file."""
+    host_key, _ = _new_key(folder / "host"), _new_key(folder / "client")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+    settings = {
+        "ListenAddress": f"127.0.0.1:{port}", "HostKey": folder / "host", "AuthorizedKeysFile": folder / "client.pub",
+        "StrictModes": "no", "PidFile": "none", "PasswordAuthentication": "no", "Subsystem": "sftp internal-sftp",
+        "ForceCommand": "internal-sftp",
+    }  # fmt: skip
+    (folder / "sshd_config").write_text("".join(f"{name} {value}\n" for name, value in settings.items()))
+    # As root, sshd would need an account and a folder of its own on this machine.
+    as_nobody = ["unshare", "--user", "--map-user=65534", "--map-group=65534"]
+    sshd = programs.from_debian("openssh-server", "usr/sbin/sshd", "bookworm")
+    command = [*as_nobody, sshd, "-D", "-e", "-f", folder / "sshd_config"]
+    with (folder / "log").open("wb") as log, subprocess.Popen(command, stderr=log) as process:
+        try:
+            eventually(lambda: "Server listening" in (folder / "log").read_text())
+            keys = f"{(folder / 'client').read_text()}[127.0.0.1]:{port} {host_key}\n"
+            yield f"sftp://nobody@127.0.0.1:{port}/", keys
+        finally:
+            process.kill()

@@ -1,0 +1,219 @@
+"""The off-site copy from the command to the server, with real restic, SeaweedFS and sshd."""
+
+import asyncio
+import base64
+import io
+import json
+import os
+import shutil
+import subprocess
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.api.calls import handle
+from swarm_agent.api.message import Request
+from swarm_agent.backups import state_files
+from swarm_agent.cli import main
+from swarm_agent.cli.client import Agent, CommandError
+from swarm_agent.manager.backups import jobs, offsite, offsite_health
+from swarm_agent.manager.control import levels
+from swarm_agent.model.backups import STATE, Job, JobAction
+from swarm_agent.model.errors import kind_of, message_of
+from swarm_agent.model.objects import ManagerStatus, Node
+from swarm_agent.model.volume_messages import DataOrigin
+from swarm_agent.model.volumes import Volume, VolumeState
+from swarm_agent.overview.offsite import problems
+from tests.support import programs, s3, sftp
+from tests.support.backup_hosts import BackupCluster
+from tests.support.volume_hosts import path_with_oldest_rsync
+from tests.unit.api.kit import Manager
+from tests.unit.backups.bench import HOUR, V1
+
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.timeout(900)]
+
+
+class LeaderAgent(Agent):
+    """The commands' client, from a thread to the bench's API."""
+
+    def __init__(self, store):
+        self.store, self.loop = store, asyncio.get_running_loop()
+
+    def call(self, method, path, body=None):
+        headers = {"content-type": "application/json"}
+        request = Request(method=method, path=path, query={}, headers=headers, body=json.dumps(body or {}).encode())
+        answer = asyncio.run_coroutine_threadsafe(handle(Manager(self.store), request), self.loop).result()
+        if answer.status >= 400:
+            raise CommandError(message_of(answer.body), answer.status, kind_of(answer.body))
+        return answer.body
+
+
+class Site(BackupCluster):
+    """host1 owns `db` and is a worker. host3 is the manager."""
+
+    async def run(self, *words):
+        output, arguments = io.StringIO(), main.build_parser().parse_args(["offsite", *map(str, words)])
+        command = asyncio.to_thread(main.execute, LeaderAgent(self.bench.store), arguments, main.console_for(output))
+        running = asyncio.ensure_future(command)
+        await self.until(running.done)
+        await running
+        return output.getvalue()
+
+    async def set(self, address, keys):
+        (self.folder / "keys").write_text(keys)
+        return await self.run("set", address, "--keys-file", self.folder / "keys")
+
+    def status(self):
+        return {it.volume: it for it in offsite_health.status(self.bench.store.view(), self.bench.now).copies}
+
+    def problem(self):
+        return " ".join(it.reason for it in problems(self.bench.store.view(), self.bench.now))
+
+    async def copied(self):
+        await self.until(lambda: not any(it.busy for it in self.status().values()))
+
+    def password(self):
+        return (self.folder / "swarm-state-cluster.key").read_bytes().strip()
+
+
+@pytest.fixture
+async def site(bench, engine, tmp_path, monkeypatch, request):
+    restic = programs.from_debian("restic", "usr/bin/restic", getattr(request, "param", "bookworm"))
+    (tmp_path / "restic").write_text(f'#!/bin/sh\nexec {restic} "$@"\n')
+    (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
+    await bench.change(Node, "host3", manager_status=ManagerStatus())
+    await bench.service("db", repository="cluster", keep="1")
+    site = Site(bench, engine.client, tmp_path)
+    for name in ("host1", "host2", "host3"):
+        await site.add(name)
+    yield site
+    for host in site.hosts.values():
+        await host.stop()
+
+
+@pytest.fixture(scope="module")
+def bucket(tmp_path_factory):
+    with s3.on_loopback(tmp_path_factory.mktemp("s3")) as url:
+        yield f"s3:{url}/backups"
+
+
+@pytest.fixture
+def server(tmp_path_factory, tmp_path):
+    """The address of the folder `far` over SFTP, and the keys."""
+    with sftp.on_loopback(tmp_path_factory.mktemp("sshd")) as (root, keys):
+        yield f"{root}{tmp_path}/far", keys
+
+
+async def plain_restic(repository, *arguments):
+    env = os.environ | dict(line.split("=") for line in s3.KEYS.split()) | {"RESTIC_PASSWORD": "hunter2"}
+    command = ["restic", "--no-cache", "-r", repository, *arguments]
+    return (await asyncio.to_thread(subprocess.run, command, env=env, check=True, stdout=subprocess.PIPE)).stdout
+
+
+def numbers(bench, name="db"):
+    return [it.number for it in bench.state(name).offsite.snapshots]
+
+
+@pytest.mark.parametrize("site", ["bookworm", "trixie"], indirect=True)
+async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bucket, tmp_path):
+    address, first = f"{bucket}/{tmp_path.name}", await site.back_up("one")
+    with pytest.raises(CommandError, match=r"does not accept the keys.*nothing was changed"):
+        await site.set(address, s3.KEYS.replace(s3.SECRET_KEY, "mistyped"))
+    assert bench.state(STATE) is None
+
+    said = await site.set(address, s3.KEYS)
+    assert address in said and "Not covered: wal: it has no backups" in said and "is in step" in said
+    assert site.password().decode() not in said and s3.SECRET_KEY not in said
+    assert (tmp_path / "swarm-state-cluster.key").stat().st_mode & 0o777 == 0o600
+    copy = site.status()["db"].last
+    assert replace(copy, id=first.id, offsite=False) == first and copy.id != first.id
+
+    await site.back_up("two")
+    await site.copied()
+    assert (numbers(bench), site.problem()) == ([2], "")
+    assert await plain_restic(f"{address}/db", "dump", "latest", "/data/file") == b"two"
+    await plain_restic(f"{address}/db", "check", "--read-data")
+    arguments = [address], site.password(), s3.KEYS.encode(), "", tmp_path / "state"
+    fetched, _ = await asyncio.to_thread(state_files.fetch, *arguments)
+    assert fetched.origin == bench.state(STATE).last.origin
+
+
+async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_former_one(site, bench, server, tmp_path):
+    await site.back_up("rows")
+    await site.set(*server)
+    for host in site.hosts.values():
+        await host.stop()
+        shutil.rmtree(host.home / "repositories", ignore_errors=True)
+        await host.start()
+    await site.remove("host1")
+    await bench.store.update(offsite.after_restore)
+    assert "offsite resume" in site.problem()
+    with pytest.raises(CommandError, match="has no state backups, but this cluster was restored"):
+        await site.set(f"{server[0]}-mistyped", server[1])
+
+    listing = await bench.store.update(lambda tx: jobs.start_offsite_listing(tx, bench.volume(), bench.loop._rng))
+    await site.until(lambda: bench.state().job is None)
+    assert (listing.hostname, bench.state().outcomes[0].error) == ("host3", "")
+    (saved,) = offsite.snapshots(bench.store.view(), bench.state())
+    job = Job(id="restore", action=JobAction.RESTORE, node_id="host2", snapshot=saved, recovery=True)
+    await bench.store.update(lambda tx: jobs.begin(tx, bench.volume(), replace(job, started_at=tx.now)))
+    await site.until(lambda: bench.volume().node_id == "host2")
+    assert (site.hosts["host2"].home / "backups/restore/data/file").read_text() == "rows"
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)
+
+    before = sorted((tmp_path / "far").rglob("*"))
+    await site.back_up("of a trial")
+    await site.settle()
+    assert sorted((tmp_path / "far").rglob("*")) == before
+
+    assert "is in step" in await site.run("resume")
+    await site.back_up("later")
+    await site.copied()
+    assert (numbers(bench), numbers(bench, STATE), site.problem()) == ([3, 1], [2, 1], "")
+
+
+async def test_losses_on_the_server_are_mended_or_named(site, bench, server, tmp_path):
+    await site.back_up()
+    await site.set(*server)
+    far = tmp_path / "far/db"
+    await plain_restic(far, "forget", "--prune", "latest")
+    await site.run("sync")
+    assert await plain_restic(far, "dump", "latest", "/data/file") == b"rows"
+
+    max(far.glob("data/*/*"), key=lambda it: it.stat().st_size).unlink()
+    await bench.wait(25 * HOUR)
+    await site.until(lambda: "restic check failed" in site.problem())
+
+    await site.copied()
+    shutil.rmtree(far)
+    with pytest.raises(CommandError, match=r"although it held backups.*--init"):
+        await site.run("sync")
+    assert (site.status()["db"].last, far.exists()) == (None, False)
+    assert "is in step" in await site.run("sync", "--init")
+    assert (numbers(bench), site.problem()) == ([1], "")
+
+
+async def test_a_drained_manager_copies_for_the_workers_and_from_another_repository(site, bench, server, tmp_path):
+    manager = bench.store.view().get(Node, "host3")
+    await bench.change(Node, "host3", spec=replace(manager.spec, availability="drain"))
+    await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough").decode()})
+    await bench.plan_state(repository=f"{tmp_path}/folder", keep="1")
+    await site.back_up()
+    assert "the content of secret key" in await site.set(*server)
+    assert not site.hosts["host3"].repository.exists()
+    assert await plain_restic(tmp_path / "far/db", "dump", "latest", "/data/file") == b"rows"
+    await site.job("backups", STATE)
+    await site.copied()
+    assert (numbers(bench, STATE), site.problem()) == ([2], "")
+
+    (tmp_path / "other").write_text("another password")
+    with pytest.raises(CommandError, match="not that of the state backups"):
+        await site.run("set", server[0], "--keys-file", tmp_path / "keys", "--password-file", tmp_path / "other")
+    assert "turn it off first" in await bench.call("POST", f"{V1}/state-backups", status=409)
+    await site.run("off")
+    await bench.call("POST", f"{V1}/state-backups")
+    with pytest.raises(CommandError, match="state backups of another cluster"):
+        await site.set(*server)

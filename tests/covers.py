@@ -70,6 +70,7 @@ ROWS = (
     ("roles/engine/* P/modules/swarm_engine.py U/engineconfig.py", "kept_containers engine_upgrade"),
     ("roles/agent/* P/modules/swarm_agent.py U/agent* U/router_*", "site repairs router_and_volumes"),
     ("*reboot* *absence* A/manager/orchestrator/evacuation.py", "reboot"),
+    ("*quorum* A/node/dismissal.py S/silence.py S/hosts/recover* playbooks/recover.yml U/recovery*", "lost_quorum"),
     ("playbooks/*upgrade* agent/requirements.txt", "upgrade_*"),
     ("*netcheck* U/netprobe.py", "netcheck"),
     ("collections/package.py agent/package.py pyproject.toml", "first_hour one_command laptops"),

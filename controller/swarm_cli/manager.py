@@ -17,8 +17,11 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import Relay,
 
 from .connection import TIMEOUT, Connection, over_tcp
 from .endpoint import Endpoint
+from .silence import Silence
 from .target import Target, socket_of
 
+QUORUM = "/swarm-agent/v1/quorum"
+ELECTION = 3  # seconds that the managers may need to replace a leader
 HOW = "Create a cluster with `swarm init`, or name a manager with --host ssh://USER@HOST, DOCKER_HOST or a context."
 PATIENCE, HASTE = 30, 5  # seconds for the last manager to answer, and for each one before it
 
@@ -45,11 +48,18 @@ class Manager:
     def reach(self, *ssh_options: str, any_host: bool = False) -> None:
         """Take the first manager that works. One whose engine fails comes after the others. With `any_host`, one
         without a quorum is the last resort."""
-        self.skipped, self._is_reaching, electing, without_engine = [], True, [], []
+        self.skipped, self._is_reaching, without_engine = [], True, []
+        electing: list[Endpoint] = []
+        silence = Silence(self.target.endpoints[1:])
         try:
             for endpoint in self.target.endpoints:
                 try:
+                    is_last_hope = endpoint == self.target.endpoints[-1] and not electing
+                    if not is_last_hope and (reason := silence.of(endpoint)):
+                        raise ClientError(reason)
                     self._open(endpoint, ssh_options)
+                    if any_host:
+                        self._check_leader()
                     self.client.call("GET", "/swarm")
                     failure = self._engine_failure() if endpoint != self.target.endpoints[-1] else ""
                 except ApiError as error:
@@ -67,7 +77,17 @@ class Manager:
             if not any(self._settle_for(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
                 raise ClientError("\n".join([*self.skipped, *([] if self.target.cluster or electing else [HOW])]))
         finally:
+            silence.close()
             self._is_reaching = False
+
+    def _check_leader(self) -> None:
+        """Raises ApiError if the manager has long had no leader. Any other request would wait for an election."""
+        try:
+            seconds = self.client.call("GET", QUORUM).get("Leaderless", 0)
+        except ApiError:
+            return  # an older agent
+        if seconds >= ELECTION:
+            raise ApiError(f"GET {QUORUM}", 500, "The swarm does not have a leader.")
 
     def _engine_failure(self) -> str:
         """Why this manager's engine does not answer; "" if it does."""
@@ -81,7 +101,9 @@ class Manager:
         try:
             if endpoint != self.endpoint:
                 self._open(endpoint, ssh_options)
-            if not any_host:
+            if any_host:
+                self.target.prefer(endpoint)
+            else:
                 self.client.get("/swarm")  # it waits out an election
         except ClientError:
             return False

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 
 from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.quorum import QuorumRequest
 from swarm_agent.model.requests import (
     InitRequest,
     JoinRequest,
@@ -44,6 +45,16 @@ async def try_managers(context: LocalContext) -> Response:
 
 async def level(context: LocalContext) -> Response:
     return json_response(context.node.introspection.level())
+
+
+async def quorum(context: LocalContext) -> Response:
+    node = context.node
+    return json_response(await node.introspection.quorum(node.error, survey=context.request.flag("survey")))
+
+
+async def recover_quorum(context: LocalContext) -> Response:
+    await context.node.recover_quorum(context.request.json(QuorumRequest))
+    return EMPTY
 
 
 async def mesh(context: LocalContext) -> Response:

@@ -10,9 +10,11 @@ from urllib.parse import quote
 from rich.console import Console
 from rich.table import Column, Table
 
+from swarm_agent.model.errors import WAY_TO_QUORUM
 from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.words import counted
 
+from . import quorum
 from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
 from .encryption import show_encryption
 from .losses import show_losses
@@ -56,6 +58,8 @@ def add_commands(commands: Commands) -> None:
 
 def status(agent: Agent, console: Console, as_json: bool = False, check: str | None = None) -> None:
     """Show the cluster in one screen, as this host sees it. The problems come first."""
+    if report := quorum.without_leader(agent):
+        quorum.refuse(report, console, as_json)
     found = read_problems(agent)
     if as_json:
         _show_json(agent, console, found)
@@ -98,6 +102,8 @@ def _show_state(agent: Agent, console: Console, swarm: dict[str, Any]) -> None:
     if not swarm.get("ControlAvailable"):
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
         console.print(f"role: worker; managers: {managers}")
+        if not swarm.get("Error") and not (agent.optional(quorum.PATH) or {}).get("HasLeader", True):
+            console.print(f"it reaches no leader. {WAY_TO_QUORUM}", soft_wrap=True)
     else:
         console.print(nodes_table(agent))
         console.print(services_table(agent))

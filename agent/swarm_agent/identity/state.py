@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.model import levels
+from swarm_agent.model.quorum import QuorumRecovery
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki.authority import Identity
 from swarm_agent.pki.files import write_private
@@ -45,6 +46,7 @@ class SavedState(Resolved, frozen=True, kw_only=True):
     level: int = 0  # the cluster's feature level as the leader last sent it; 0: unknown
     moves: int = 0  # how often the advertised address has changed
     clone: bool = False  # another host is this node (clones.py), so this one must not act as it
+    recovery: QuorumRecovery | None = None  # a recovery of the quorum, until the store has its record
 
     def reach(self, address: str) -> str:
         """host:port at which this host reaches the manager at `address`. A host behind NAT often cannot reach the

@@ -55,7 +55,7 @@ PAST: dict[type[Any], tuple[str, ...]] = {
     ),
     Offsite: ("claimed_at",),
     Certificate: ("updated_at",),
-    Cluster: ("updated_at", "gossip_changed_at"),
+    Cluster: ("updated_at", "gossip_changed_at", "recovery.at"),
 }  # fmt: skip
 """The fields that say when something happened."""
 

@@ -11,6 +11,10 @@ from contextlib import contextmanager
 
 import msgspec
 
+from .disasters import DISASTERS_PAGE
+
+WAY_TO_QUORUM = f"If half of the managers or more are lost for good, run `swarm recover`; see {DISASTERS_PAGE}."
+
 
 class ClusterError(Exception):
     """Base of all errors with an HTTP status. `str(error)` is the text for the user."""
@@ -93,7 +97,7 @@ class NoLeader(_RpcError):
     def __init__(self) -> None:
         super().__init__(
             "The swarm does not have a leader. It's possible that too few managers are online. "
-            "Make sure more than half of the managers are online."
+            f"Make sure more than half of the managers are online. {WAY_TO_QUORUM}"
         )
 
 
@@ -156,6 +160,15 @@ CERTIFICATES_EXPIRED = "Swarm certificates have expired."
 LEAVE_LOCKED = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message."
 WRONG_UNLOCK_KEY = "swarm could not be unlocked: invalid key provided"
 NOT_LOCKED = "swarm is not locked"
+HOST_REMOVED = (
+    "this host was removed from its cluster, so it has stopped its tasks and its router. Its volumes are still on its "
+    "disk. To use it again, run `docker swarm leave --force` on it, and then `swarm host add`"
+)
+
+
+def node_removed(node_id: str) -> str:
+    """A manager's answer to a removed node. The node recognizes it by this text."""
+    return f"node {node_id} was removed from the cluster"
 
 
 def reason_of(error: BaseException) -> str:

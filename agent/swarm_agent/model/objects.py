@@ -12,6 +12,7 @@ import msgspec
 from .base import Object, always
 from .encryption_stages import EncryptionStage, HostEncryption
 from .host_use import HostUse
+from .quorum import QuorumRecovery
 from .specs import (
     ConfigSpec,
     Driver,
@@ -399,6 +400,7 @@ class Cluster(Stored, frozen=True):
     page_tokens: list[PageToken] = msgspec.field(default_factory=list, name="_PageTokens")
     # What the hosts are told to do. It follows the label swarm.encryption (manager/encryption_switch.py).
     encryption: EncryptionStage = msgspec.field(default=EncryptionStage.OFF, name="_Encryption")
+    recovery: QuorumRecovery | None = msgspec.field(default=None, name="_Recovery")  # see node/dismissal.py
 
     @property
     def wanted_root(self) -> tuple[str, str]:

@@ -10,6 +10,8 @@
 | locked | unlock | same as a start with saved state |
 | pending, active | another host turns out to be this node | error, until leave |
 | error, with an expired certificate | join; a manager also by itself | active, as the same node |
+| pending, active | a manager says that this node was removed | error, until leave |
+| pending, active | the cluster was recovered without this manager | pending, as a worker |
 | any | permanent failure of a part | error |
 """
 
@@ -37,10 +39,11 @@ from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder, state_at
 from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.management.management_client import request_admission
-from swarm_agent.model import errors
+from swarm_agent.model import errors, times
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Fault
+from swarm_agent.model.objects import Fault, Node
+from swarm_agent.model.quorum import ManagerPosition, QuorumRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.traffic import TrafficHistory
@@ -59,6 +62,8 @@ from .membership import Membership
 from .workload import remove_leftovers
 
 if TYPE_CHECKING:
+    from swarm_agent.store.tx import Tx
+
     from .manager_role import ApiHandler, ManagerRole
 
 log = logging.getLogger(__name__)
@@ -89,7 +94,7 @@ class ClusterNode:
         self._port = settings.management_port
         self._engine = engine
         self._folder = StateFolder(settings.state_dir)
-        self._host = Host(settings, self._folder, engine, api, on_fatal, self._found_clone)
+        self._host = Host(settings, self._folder, engine, api, on_fatal, self._found_clone, self._dismissed)
         self._new_membership = partial(Membership, self._host)
         self._membership: Membership | None = None
         self._locked: SavedState | None = None  # set while a manager waits for its unlock key
@@ -108,6 +113,8 @@ class ClusterNode:
         """Why this host's membership is broken, and what to do; empty when it works."""
         if not self._failure and self._membership is not None and self._membership.certificates.expired:
             return self._membership.expiry.problem
+        if not self._failure and self._membership is not None and self._membership.session.unwanted.is_set():
+            return errors.HOST_REMOVED
         return self._failure or (self._membership.role.obstacle if self._membership is not None else "")
 
     @property
@@ -278,7 +285,7 @@ class ClusterNode:
             await membership.expiry.settled.wait()
         if self.error:
             return
-        await race(membership.welcomed.wait(), membership.cloned.wait())
+        await race(membership.welcomed.wait(), membership.cloned.wait(), membership.session.unwanted.wait())
         if membership.welcomed.is_set() and membership.manager is not None:
             with contextlib.suppress(ClusterError):  # no quorum; requests will report that error
                 await membership.manager.store.read()
@@ -358,6 +365,48 @@ class ClusterNode:
                 await self._end(membership)
                 self._membership = None
 
+    # --- a lost quorum -----------------------------------------------------------------------------------------------
+
+    async def recover_quorum(self, request: QuorumRequest) -> None:
+        """Make this manager the only one, and dismiss the others (dismissal.py). Raises Conflict while it has a leader,
+        BadRequest and Unavailable."""
+        from . import quorum  # imported lazily: it loads the manager's code, which workers do not need
+
+        async with self._changing:
+            manager, membership = self.manager(), self._require_membership()
+            recovery = membership.state.recovery if membership.is_forcing else None
+            if recovery is None:
+                view = manager.store.view()
+                own = view.get(Node, manager.node_id)
+                if manager.raft.leader_id or own is None or manager.dismissal.dismissed:
+                    raise Conflict("this cluster has a leader, so there is no quorum to recover")
+                recovery = quorum.begin(view, manager.raft.membership, own, request.lost, times.now())
+                membership.node.save_state(recovery=recovery)
+            await self._force_new_cluster(InitRequest(force_new_cluster=True), partial(quorum.store, recovery=recovery))
+            self._require_membership().node.save_state(recovery=None)
+
+    def _dismissed(self, other: ManagerPosition) -> None:
+        """Follow the recovered cluster, in a task of its own because a part of the membership calls this."""
+        if (membership := self._membership) is not None:
+            spawn(self._watching, self._follow(membership, other), "dismissed")
+
+    async def _follow(self, membership: Membership, other: ManagerPosition) -> None:
+        """Start again as a worker, so that nothing remains of what a former leader has sent."""
+        async with self._changing:
+            if self._membership is not membership:
+                return
+            try:
+                await self._end(membership)
+                membership.session.unwanted.set()  # ends the wait of `settled`
+                membership.node.save_state(managers=[ManagerPeer("", other.address)], recovery=None)
+                await membership.role.become_worker()
+                await self._load_membership(membership.state, None)
+            except OSError as error:
+                self._host.on_fatal(error)  # the next process is dismissed again
+                return
+            if membership.state.node_id in other.lost and self._membership is not None:
+                self._membership.session.unwanted.set()  # a firewall may keep it from hearing that in a session
+
     # --- creating a cluster ------------------------------------------------------------------------------------------
 
     async def init(self, request: InitRequest) -> str:
@@ -375,8 +424,8 @@ class ClusterNode:
             new = await asyncio.to_thread(bootstrap.begin, settings, where, socket.gethostname(), self._rng)
             return await self._found(new)
 
-    async def _force_new_cluster(self, request: InitRequest) -> str:
-        """Make this manager the only one of its cluster, keeping its state. Recovers from a lost quorum."""
+    async def _force_new_cluster(self, request: InitRequest, also: Callable[[Tx], None] = lambda tx: None) -> str:
+        """Make this manager the only one of its cluster, keeping its state. `also` is part of the first transaction."""
         bootstrap.with_defaults(request)  # refuse a bad request before anything stops
         if self._locked is not None:
             raise Unavailable(errors.SWARM_LOCKED)
@@ -389,8 +438,13 @@ class ClusterNode:
         await self._end(old)
         self._failure, certificates = "", old.certificates
         fresh = self._membership = self._new_membership(state, certificates.stored, certificates.keys.lock)
+
+        def first(tx: Tx) -> None:
+            bootstrap.sole_manager(tx, state.node_id)
+            also(tx)
+
         try:
-            manager = await fresh.lead_alone(lambda tx: bootstrap.sole_manager(tx, state.node_id), READY_TIMEOUT)
+            manager = await fresh.lead_alone(first, READY_TIMEOUT)
         except BaseException as error:
             await fresh.stop()
             await self._load_membership(old.state, certificates.keys.lock)

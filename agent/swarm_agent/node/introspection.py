@@ -16,6 +16,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model.errors import NotFound, Unavailable
 from swarm_agent.model.levels import CURRENT, LevelReport
 from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.quorum import QuorumReport
 from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.store.view import View
 from swarm_agent.worker.container_config import attaches
@@ -60,6 +61,25 @@ class Introspection:
         if view is None:
             return LevelReport(CURRENT, membership.state.level if membership is not None else 0)
         return LevelReport(CURRENT, levels.current(view), levels.of_nodes(view))
+
+    async def quorum(self, error: str, *, survey: bool) -> QuorumReport:
+        """Whether this host finds a leader, and what a manager knows without one. `error`: /info's."""
+        membership = self._membership()
+        if membership is None:
+            return QuorumReport(state=self._state(), error=error)
+        common = QuorumReport(
+            state=self._state(),
+            error=error,
+            node_id=membership.state.node_id,
+            cluster_id=membership.state.cluster_id,
+            has_leader=membership.session.connected.is_set(),
+            forcing=membership.is_forcing,
+        )
+        if membership.manager is None or not membership.manager.ready:
+            return common
+        from . import quorum  # imported lazily: it loads the manager's code, which workers do not need
+
+        return await quorum.report(membership.manager, common, survey=survey)
 
     async def metrics(self) -> str:
         """All metrics in Prometheus' text format. Omits parts that are not running, and an engine that hangs."""

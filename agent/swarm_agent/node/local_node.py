@@ -14,6 +14,7 @@ from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder
 from swarm_agent.management.management_client import LeaderClient
+from swarm_agent.model.quorum import ManagerPosition
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.engine_calls import Engine
 
@@ -31,6 +32,7 @@ class Host:
     api: ApiHandler
     on_fatal: Callable[[BaseException], None]
     on_clone: Callable[[], None] = lambda: None  # called when this host turns out to be a clone
+    on_dismissed: Callable[[ManagerPosition], None] = lambda other: None  # see dismissal.py
     process: str = field(default_factory=lambda: secrets.token_hex(8))  # tells this process from a clone's
 
 

@@ -31,6 +31,7 @@ from swarm_agent.manager.raft_roster import UNREACHABLE, can_remove
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
+from swarm_agent.model.quorum import ManagerPosition
 from swarm_agent.model.specs import RaftConfig
 from swarm_agent.notifications.notifier import Notifier
 from swarm_agent.pki import tls
@@ -39,6 +40,8 @@ from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
+
+from .dismissal import DismissalWatch
 
 T = TypeVar("T")
 
@@ -82,6 +85,7 @@ class ManagerRole:
     keys_settled: KeysSettled
     relocked: Callable[[], None]  # called when a new unlock key encrypts this node's keys
     gossip_port: int = DEFAULT_GOSSIP_PORT
+    on_dismissed: Callable[[ManagerPosition], None] = lambda other: None  # see dismissal.py
 
     def __post_init__(self) -> None:
         self.node_id, self.cluster_id = self.state.node_id, self.state.cluster_id
@@ -96,6 +100,7 @@ class ManagerRole:
         self._leader: Leader | None = None
         self._wants_new_loops = False
         self._leadership = asyncio.Event()  # set when this manager may have to start or stop leading
+        self.dismissal = DismissalWatch(self, self.on_dismissed)
         self._server = ManagementServer(self)
         self.streams, self.images = self._server.streams, self._server.images
         self._started = AsyncExitStack()  # `stop` unwinds this in reverse order
@@ -159,6 +164,8 @@ class ManagerRole:
         raft.on_leadership(lambda is_leader: self._leadership.set())
         following = asyncio.create_task(self._follow_leadership(raft), name="leadership")
         self._started.push_async_callback(self._retire, raft, following)
+        self._started.push_async_callback(self.dismissal.stop)
+        self.dismissal.start()
         raft.on_membership(lambda members: self.transport.keep({member.id for member in members.members}))
         await locks.start()
         await notifier.start()
@@ -171,6 +178,12 @@ class ManagerRole:
     async def execute(self, request: bytes, sender: str) -> bytes:
         """Execute an encoded API request that another node forwarded, and return the encoded response."""
         return await self.api(self, request, sender)
+
+    def compare(self, trusted: ManagerPosition | None) -> ManagerPosition:
+        """Heed another manager's position, and return this one's."""
+        if trusted is not None:
+            self.dismissal.heed(trusted)
+        return self.dismissal.position()
 
     def external_context(self, root: str) -> ssl.SSLContext:
         """The TLS context for connections to an external CA with that root."""
@@ -230,15 +243,17 @@ class ManagerRole:
                     self._leadership.set()
 
     async def _follow_leadership(self, raft: RaftNode) -> None:
+        await self.dismissal.checked.wait()
         while True:
             try:
                 if self._wants_new_loops:
                     self._wants_new_loops = False
                     await self._stop_leading()
                 # A new cluster has no objects until its first transaction, so the control loops must wait.
-                if raft.is_leader and self._leader is None and self.cluster is not None:
+                leads = raft.is_leader and not self.dismissal.dismissed
+                if leads and self._leader is None and self.cluster is not None:
                     await self._start_leading(raft)
-                elif not raft.is_leader:
+                elif not leads:
                     await self._stop_leading()
             except Exception:
                 log.exception("starting or stopping the leader's loops failed; retrying")
@@ -273,7 +288,7 @@ class ManagerRole:
 
     async def _retire(self, raft: RaftNode, following: asyncio.Task[None]) -> None:
         """Stop leading at shutdown. Transfer leadership first, so that the others need not wait for an election."""
-        if raft.is_leader and len(raft.membership.voters) > 1:
+        if raft.is_leader and len(raft.membership.voters) > 1 and not self.dismissal.dismissed:
             try:
                 async with asyncio.timeout(HAND_OVER_TIMEOUT):
                     await raft.members.transfer_leadership()

@@ -45,6 +45,8 @@ ENGINE_PATIENCE = 3.0
 """Seconds that a restarted agent waits for its engine. 15 s after the old agent's end, the leader counts the host as
 lost and replaces its tasks, although they may still run (manager/dispatcher/liveness.py)."""
 
+HALT_INTERVAL = 2.0  # seconds between searches for tasks that were still starting when the node learned of its removal
+
 
 class Membership:
     """Start it once, with `resume`, `join`, `lead_alone` or `found`. Call `stop` also after a failed start."""
@@ -86,6 +88,13 @@ class Membership:
     def manager(self) -> ManagerRole | None:
         """None on workers."""
         return self.node.manager
+
+    @property
+    def is_forcing(self) -> bool:
+        """Whether a recovery has made this manager the only one, and was interrupted before it stored its record."""
+        manager = self.manager
+        is_alone = manager is not None and manager.ready and manager.raft.membership.voters == (self.state.raft_id,)
+        return is_alone and self.state.recovery is not None
 
     # --- start and stop ----------------------------------------------------------------------------------------------
 
@@ -133,6 +142,7 @@ class Membership:
         self._parts.push_async_callback(lambda: end(*running))
         spawn(running, self.expiry.run(), "expiry")
         spawn(running, self.session.run(), "session")
+        spawn(running, self._halt_while_unwanted(), "halt")
         spawn(running, self._describer.watch(at_once=self.workload.worker.engine_is_late), "describe")
         spawn(running, self.workload.checks.run(), "checks")
         spawn(running, self.renewal.run(), "renewal")
@@ -151,6 +161,12 @@ class Membership:
         await self.certificates.replace(certificate)
         self._news.description_changed()
         self.session.also_try([leader])
+
+    async def _halt_while_unwanted(self) -> None:
+        """The cluster has replaced the tasks of a removed node, so they would be second writers."""
+        while await self.session.unwanted.wait():
+            await self.workload.halt()
+            await asyncio.sleep(HALT_INTERVAL)
 
     # --- clones ------------------------------------------------------------------------------------------------------
 
@@ -208,6 +224,7 @@ def _new_manager_role(host: Host, node: LocalNode, plane: DataPlane, renewal: Re
         keys_settled=plane.all_hold,
         api=host.api,
         gossip_port=host.settings.gossip_port,
+        on_dismissed=host.on_dismissed,
     )
 
 

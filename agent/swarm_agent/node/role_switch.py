@@ -121,7 +121,8 @@ class RoleSwitch:
             raise
         self._node.manager = role
 
-    async def _become_worker(self) -> None:
+    async def become_worker(self) -> None:
+        """Stop the manager role, and delete its log."""
         log.info("this node becomes a worker")
         role, self._node.manager = self._node.manager, None
         if role is not None:
@@ -173,7 +174,7 @@ class RoleSwitch:
         if node.spec.role == "manager":
             await self._renewal.reconcile("manager")
             if self._was_removed(node):
-                await self._become_worker()
+                await self.become_worker()
             if self._node.manager is None:
                 await self._become_manager()
             if not self._joined_raft:
@@ -182,7 +183,7 @@ class RoleSwitch:
                 await self._node.leader.post("/v1/raft/move", self._as_raft_member())
         elif not node.raft_id:
             if self._node.manager is not None:
-                await self._become_worker()
+                await self.become_worker()
             await self._renewal.reconcile("worker")
 
     def _was_removed(self, node: Node) -> bool:

@@ -26,7 +26,7 @@ from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity import clones
 from swarm_agent.identity.addresses import join_host_port, split_host_port
 from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
-from swarm_agent.model.errors import ClusterError, Forbidden, reason_of
+from swarm_agent.model.errors import ClusterError, Forbidden, node_removed, reason_of
 from swarm_agent.model.session import (
     MAX_MESSAGE,
     Assignments,
@@ -92,6 +92,7 @@ class SessionClient:
         self._interval = 1.0
         self._level = 0  # of the cluster, from the last Welcome
         self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
+        self.unwanted = asyncio.Event()  # set when this node learns that it was removed, until the next Welcome
         self._last_error = ""
 
     def also_try(self, addresses: list[str]) -> None:
@@ -150,12 +151,14 @@ class SessionClient:
         try:
             socket = await open_websocket(remote, PATH, context, CONNECT_TIMEOUT, **SOCKET_OPTIONS)
         except aiohttp.WSServerHandshakeError as refusal:
-            if refusal.status == REDIRECT:  # aiohttp drops the body of a refused handshake, so ask again
+            if refusal.status in (REDIRECT, Forbidden.status):  # aiohttp drops a refused handshake's body: ask again
                 try:
                     await call("GET", remote, PATH, context, connect_timeout=CONNECT_TIMEOUT)
                 except RemoteError as answer:
                     if answer.status == REDIRECT:
                         self._preferred = str(answer)
+                    elif str(answer) == node_removed(self._node.state.node_id):
+                        self.unwanted.set()
             raise
         async with socket:
             await self._exchange(socket, address)
@@ -202,6 +205,7 @@ class SessionClient:
             self._interval, self._level = message.heartbeat, message.level
             self._news.pending.set()
         self._last_error, self._hints = "", []
+        self.unwanted.clear()
         if not self.connected.is_set():
             self.connected.set()
             log.info("session established")

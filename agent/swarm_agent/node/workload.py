@@ -128,6 +128,12 @@ class Workload:
         if leave:
             await standard.remove_files(self.worker, self._state_folder)
 
+    async def halt(self) -> None:
+        """Stop the router, the backups and the tasks of a removed node. Containers and volumes stay."""
+        self.router.assign(None)
+        self.backups.order(BackupOrders())
+        await self.worker.halt()
+
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)
         self.data_plane.welcome(message)

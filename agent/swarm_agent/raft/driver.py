@@ -73,6 +73,7 @@ class RaftNode:
         self.stopping = False  # also set after a failure
         self._pumping = False
         self._known_leader = NOBODY
+        self._known_leader_since = self._loop.time()
         self.changed = asyncio.Event()  # wakes its waiters at each tick, leader change, apply and snapshot reply
         self._proposals: dict[int, tuple[int, asyncio.Future[int]]] = {}  # by index: the entry's term and its caller
         self._reads: dict[int, asyncio.Future[int]] = {}  # by id; the result is the index at which the read is safe
@@ -144,6 +145,11 @@ class RaftNode:
     def leader_id(self) -> int:
         """The leader as far as this member knows, or 0."""
         return NOBODY if self.stopping else self.core.leader
+
+    @property
+    def leaderless(self) -> float:
+        """For how many seconds this member has known no leader."""
+        return 0.0 if self._known_leader != NOBODY else self._loop.time() - self._known_leader_since
 
     @property
     def predecessor(self) -> int:
@@ -382,7 +388,7 @@ class RaftNode:
         """Notify callers and listeners when the leader changes."""
         core = self.core
         if core.leader != self._known_leader:
-            self._known_leader = core.leader
+            self._known_leader, self._known_leader_since = core.leader, self._loop.time()
             self._wake()
             if core.leader != NOBODY:
                 log.info("raft member %x follows leader %x in term %d", self.id, core.leader, core.term)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.errors import WAY_TO_QUORUM, ClusterError
 
 
 class RaftError(ClusterError):
@@ -19,7 +19,8 @@ class NotLeader(RaftError):
 
     def __init__(self, leader: int) -> None:
         self.leader = leader
-        super().__init__("raft: this member is not the leader" if leader else "raft: no elected cluster leader")
+        no_leader = f"raft: no elected cluster leader. {WAY_TO_QUORUM}"
+        super().__init__("raft: this member is not the leader" if leader else no_leader)
 
 
 class ProposalDropped(RaftError):

@@ -170,8 +170,8 @@ class Engine(EngineHttp):
 
     # --- containers ---------------------------------------------------------------------------------------------------
 
-    async def list_containers(self, labels: list[str]) -> list[ListedContainer]:
-        query = {"all": "1", "filters": json.dumps({"label": labels})}
+    async def list_containers(self, labels: list[str], *, stopped: bool = True) -> list[ListedContainer]:
+        query = {"all": str(int(stopped)), "filters": json.dumps({"label": labels})}
         return await self.get(list[ListedContainer], "/containers/json", query)
 
     async def inspect(self, container: str) -> Container:

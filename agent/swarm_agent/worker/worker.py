@@ -58,6 +58,7 @@ ENGINE_STOP_WINDOW = 60.0
 ACTIONS = ("start", "health_status", "unpause", "kill", "die", "destroy")  # the events that are followed
 HARMLESS_SIGNALS = ("1", "10", "12")
 START_SECONDS = 10.0  # how long `start` waits for an engine that accepts connections but does not respond
+HALT_GRACE = 10  # seconds that tasks get to end when the node was removed
 LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
 LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
@@ -160,6 +161,12 @@ class Worker:
         self._runners.clear()
         await asyncio.to_thread(self._host.files.remove_all)
         await asyncio.to_thread(self._file.path.unlink, missing_ok=True)
+
+    async def halt(self) -> None:
+        """Stop the containers of all tasks, and remove none. What the engine refuses is left to the next call."""
+        with contextlib.suppress(EngineError):
+            running = await self.engine.list_containers([f"{NODE_ID_LABEL}={self.node_id}"], stopped=False)
+            await asyncio.gather(*(self.engine.stop(one.id, HALT_GRACE) for one in running))
 
     # --- input from managers ------------------------------------------------------------------------------------------
 

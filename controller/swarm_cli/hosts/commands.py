@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
 
 from ansible_collections.swarm.cluster.plugins.module_utils.absence import COSTS
 
 from swarm_cli.arguments import Commands, add_drop_writes, add_format, add_verb, positive
 
-from . import joining, listing, maintenance, rebooting, remembered, replacing
+from . import joining, listing, maintenance, rebooting, recovering, remembered, replacing
 
 _ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
 _NO_FIREWALL = "open no port in these servers' own firewalls"
@@ -33,6 +34,8 @@ def add_commands(commands: Commands) -> None:
     upgrade.add_argument("--ignore-service", action="append", metavar="NAME", help="go on even if it lacks tasks")
     add_drop_writes(upgrade)
     _add_timeout(upgrade)
+
+    _add_recover(_with_playbook(add_verb(commands, "recover", recovering.recover, "recover from a lost quorum")))
 
     _add_cluster_verbs(_group(commands, "cluster", "list and choose the clusters that this machine remembers"))
 
@@ -75,6 +78,13 @@ def _add_reboot(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="show the costs, and change nothing")
     add_drop_writes(parser)
     parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="the limit of each wait (default: 600)")
+
+
+def _add_recover(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
+    parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
+    parser.add_argument("--abandon-volumes", action="store_true", help="go on even if a volume has no backup")
+    parser.add_argument("--unlock-key-file", type=Path, metavar="FILE", help="with autolock: unlock the managers first")
 
 
 def _costs(text: str) -> list[str]:

@@ -156,6 +156,10 @@ class SmallNode:
         self.joined.append(request)
         self.local_state, self.node_id = "active", "node00000000000000000000b"
 
+    async def recover_quorum(self, request: object) -> None:
+        self.manager()
+        raise Conflict("this cluster has a leader")
+
     async def unlock(self, text: str) -> None:
         if self.local_state != "locked":
             self.manager()

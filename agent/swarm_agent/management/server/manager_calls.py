@@ -6,6 +6,7 @@
 | POST /v1/raft/join | leader: make the caller a raft member, first as learner, then with a vote |
 | POST /v1/raft/move | leader: store the new address of the caller, which is a member |
 | POST /v1/raft/leave | leader: remove the caller from raft before it leaves the cluster |
+| POST /v1/position | exchange positions, so that a former manager learns of a recovery (node/dismissal.py) |
 | POST /v1/api | leader: a request to the cluster's API that a follower received |
 """
 
@@ -21,7 +22,8 @@ from swarm_agent.management.raft_transport import MAX_MESSAGE
 from swarm_agent.model.errors import FailedPrecondition, Forbidden, InvalidArgument, NotFound
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
-from swarm_agent.pki.authority import issued_at
+from swarm_agent.model.quorum import ManagerPosition
+from swarm_agent.pki.authority import identity_of_der, issued_at
 from swarm_agent.store.tx import Tx
 
 from .peers import MANAGER, answer, body_of, manager_of, manager_of_leader, peer_certificate, refusal, websocket
@@ -101,6 +103,20 @@ async def _leave(request: web.Request) -> web.Response:
     manager, identity = request.app[MANAGER], manager_of_leader(request)
     await manager.store.update(lambda tx: _demote(tx, identity.node_id))
     return answer()
+
+
+@routes.post("/v1/position")
+async def _position(request: web.Request) -> web.Response:
+    """A manager that was removed or demoted gets an answer too, but its own position is ignored."""
+    manager, identity = request.app[MANAGER], identity_of_der(peer_certificate(request))
+    if identity.cluster_id != manager.cluster_id or identity.role != "manager":
+        raise Forbidden(f"node {identity.node_id} is no manager of this cluster; only managers may do this")
+    theirs = await body_of(request, ManagerPosition)
+    try:
+        _check_member(request, manager_of(request).node_id, theirs.raft_id)
+    except Forbidden:
+        return answer(manager.compare(None))
+    return answer(manager.compare(theirs))
 
 
 @routes.post(API)

@@ -14,8 +14,9 @@ from aiohttp import web
 from swarm_agent.management.management_client import REDIRECT
 from swarm_agent.management.raft_transport import PeerTransport
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
-from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader
+from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader, node_removed
 from swarm_agent.model.objects import Cluster, Node
+from swarm_agent.model.quorum import ManagerPosition
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.pki.authority import Identity, identity_of_der, is_temporary
 from swarm_agent.raft.driver import RaftNode
@@ -37,6 +38,7 @@ class ServedManager(Protocol):
     def leader_addr(self) -> str: ...
     def external_context(self, root: str) -> ssl.SSLContext: ...
     async def execute(self, request: bytes, sender: str) -> bytes: ...
+    def compare(self, trusted: ManagerPosition | None) -> ManagerPosition: ...
 
 
 MAX_REQUEST = 64 * 1024  # bytes; a signing request has less than 1 KiB
@@ -71,7 +73,7 @@ def member_of(request: web.Request) -> Identity:
         raise Forbidden(f"node {identity.node_id} belongs to another cluster")
     # The store of a joining manager has no cluster yet.
     if any(identity.node_id in cluster.blacklisted for cluster in manager.store.view().all(Cluster)):
-        raise Forbidden(f"node {identity.node_id} was removed from the cluster")
+        raise Forbidden(node_removed(identity.node_id))
     if is_temporary(certificate):
         _check_still_manager(manager.store.view().get(Node, identity.node_id), identity.node_id)
     return identity

@@ -17,6 +17,7 @@ action_groups:
     - swarm_node
     - swarm_node_info
     - swarm_problem_info
+    - swarm_quorum
     - swarm_ready
     - swarm_reboot
     - swarm_recovery

@@ -216,7 +216,7 @@ def _service_line(service: Json) -> str:
 
 def backup_text(volume: Json) -> str:
     """Which data a volume gets."""
-    return f"backup {volume['backup'][:8]} of {_moment(volume['time'])} ({_age_text(volume['age'])} old)"
+    return f"backup {volume['backup'][:8]} of {_moment(volume['time'])} ({age_text(volume['age'])} old)"
 
 
 def projects_of(imageless: dict[str, str]) -> list[str]:
@@ -239,7 +239,8 @@ def _moment(stamp: str) -> str:
     return f"{stamp[:10]} {stamp[11:19]} UTC"
 
 
-def _age_text(seconds: int) -> str:
+def age_text(seconds: int) -> str:
+    """A length of time in its largest useful unit."""
     for unit, length in (("days", 86400), ("hours", 3600), ("minutes", 60)):
         if seconds >= 2 * length:
             return f"{seconds // length} {unit}"

@@ -1,0 +1,43 @@
+"""What `status` says on a host whose cluster has no leader. Every other request would wait for an election."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from rich.console import Console
+
+from swarm_agent.model.errors import WAY_TO_QUORUM
+from swarm_agent.model.words import counted
+
+from .client import Agent, CommandError
+
+PATH = "/swarm-agent/v1/quorum"
+ELECTION = 3.0  # seconds that the managers may need to replace a leader
+POLL = 0.25  # seconds
+
+
+def without_leader(agent: Agent) -> dict[str, Any] | None:
+    """This host's report if it is a manager that finds no leader; otherwise None. Raises NoAnswer."""
+    deadline = time.monotonic() + ELECTION
+    while (report := agent.optional(PATH)) and report.get("Nodes") and not report["HasLeader"]:
+        if report.get("Leaderless", 0) >= ELECTION or time.monotonic() >= deadline:
+            return dict(report)
+        time.sleep(POLL)
+    return None
+
+
+def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:
+    """Show what this manager knows, and raise CommandError with the way out."""
+    managers = sorted((node for node in report["Nodes"] if node["Votes"]), key=lambda node: node["Hostname"])
+    if not as_json:
+        console.print(f"this host: {report['State']}")
+        if report["Error"]:
+            console.print(f"error: {report['Error']}", soft_wrap=True, markup=False)
+        console.print(f"a quorum needs {len(managers) // 2 + 1} of {counted(len(managers), 'manager')}:")
+        for node in managers:
+            own = " (this host)" if node["ID"] == report["NodeID"] else ""
+            console.print(f"  {node['Hostname']} at {node['Addr']}{own}", markup=False)
+    raise CommandError(
+        f"The swarm does not have a leader. Running tasks go on. Start the other managers if you can. {WAY_TO_QUORUM}"
+    )

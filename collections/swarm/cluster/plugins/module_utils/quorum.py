@@ -1,0 +1,112 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""One host's steps in the recovery of a quorum. quorum_plan.py decides which host takes them."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import autolock
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
+
+Json = dict[str, Any]
+
+PATH = "/swarm-agent/v1/quorum"
+POLL = 0.5  # seconds
+
+
+class Quorum:
+    """`actions` lists what was changed, or in check mode what would be. Methods raise ClientError."""
+
+    def __init__(self, client: Client, check: bool, patience: float) -> None:
+        self._client, self._check, self._patience = client, check, patience
+        self.actions: list[str] = []
+        self.warnings: list[str] = []
+
+    def inspect(self, state_dir: str, unlock_key: str) -> Json:
+        """The agent's report. Its State is absent or stopped without an agent, and old for a manager before 0.7."""
+        bare = {"Error": "", "NodeID": "", "ClusterID": "", "HasLeader": False}
+        try:
+            report = self._client.get(PATH, survey=1)
+        except Unreachable:
+            return {**bare, "State": "stopped" if os.path.exists(os.path.join(state_dir, "state.json")) else "absent"}
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            swarm = self._client.get("/info")["Swarm"]
+            state = "old" if swarm.get("ControlAvailable") else swarm.get("LocalNodeState") or "inactive"
+            report = {**bare, "State": state, "NodeID": swarm.get("NodeID") or ""}
+        if report["State"] == "locked" and unlock_key and not self._check:
+            try:
+                autolock.unlock(self._client, unlock_key.strip())
+            except autolock.UnlockError as error:
+                raise ClientError(str(error)) from None
+            self.actions.append("unlocked this manager")
+            return self.inspect(state_dir, "")
+        return {**report, "Now": time.time()}
+
+    def restore(self, lost: Sequence[str]) -> list[str]:
+        """Give this manager a quorum, and wait for the other nodes. Returns those of `lost` that have not reported."""
+        report = self._client.get(PATH)
+        if not report["HasLeader"] or report.get("Forcing"):
+            self.actions.append("made this manager the only one")
+            if self._check:
+                return list(lost)
+            self._client.post(PATH, {"Lost": list(lost)})
+        elif report.get("Recovery", {"Finished": True})["Finished"]:
+            raise ClientError("the cluster has a quorum, so nothing was changed")
+        nodes = self._await(lambda it: it["state"] == "ready" or (it["id"] in lost and it["state"] == "down"))
+        for node in nodes:
+            if node["id"] in lost and node["state"] == "ready":
+                self.warnings.append(f"{node['hostname']} has come back, so it stays, as a worker with its volumes")
+            elif node["id"] not in lost and node["state"] != "ready":
+                self.warnings.append(
+                    f"{node['hostname']} was alive, but has not come back. It stays in the cluster. Run `swarm init` "
+                    "to reconnect it, or `swarm host replace` if it is lost."
+                )
+        return [node["id"] for node in nodes if node["id"] in lost and node["state"] != "ready"]
+
+    def finish(self) -> None:
+        """Make the surviving managers managers again, and end the recovery."""
+        recovery = self._client.get(PATH).get("Recovery")
+        if not recovery or recovery["Finished"]:
+            return
+        wanted = [node for node in self._nodes() if node["id"] in recovery["Managers"]]
+        ready = {node["id"] for node in wanted if node["state"] == "ready"}
+        self.actions += [f"promoted {it['hostname']}" for it in wanted if it["id"] in ready and it["role"] == "worker"]
+        self.actions.append("finished the recovery")
+        if self._check:
+            return
+        for node_id in ready:
+            self._promote(node_id)
+        for node in self._await(lambda it: it["id"] not in ready or it["reachability"] == "reachable"):
+            if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
+                self.warnings.append(f"{node['hostname']} is no manager yet; run `swarm init` when it is ready")
+        self._client.delete(PATH)
+
+    def _promote(self, node_id: str) -> None:
+        node = self._client.get(f"/nodes/{node_id}")
+        if node["Spec"]["Role"] != "manager":
+            spec = {**node["Spec"], "Role": "manager"}
+            self._client.post(f"/nodes/{node_id}/update", spec, version=node["Version"]["Index"])
+
+    def _nodes(self) -> list[Json]:
+        return [node_summary(node) for node in self._client.get("/nodes")]
+
+    def _await(self, is_settled: Callable[[Json], bool]) -> list[Json]:
+        """The nodes, once all are settled or the time is up."""
+
+        def ask() -> tuple[bool, list[Json]]:
+            nodes = self._nodes()
+            return all(map(is_settled, nodes)), nodes
+
+        try:
+            return list(until(ask, self._patience, POLL))
+        except TimedOut as error:
+            return list(error.last)

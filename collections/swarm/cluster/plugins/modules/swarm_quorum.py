@@ -1,0 +1,114 @@
+#!/usr/bin/python
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+
+"""One host's steps in the recovery of a lost quorum."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_quorum
+short_description: Inspect and recover a cluster's quorum
+description:
+  - These are the steps of the playbook C(swarm.cluster.recover). Use that, because it first compares all hosts.
+  - A recovery cannot be undone. The other managers give up their state when they hear of it.
+version_added: 0.7.0
+author:
+  - swarm.cluster contributors (@swarm-cluster)
+extends_documentation_fragment:
+  - swarm.cluster.attributes
+  - swarm.cluster.connection
+attributes:
+  check_mode:
+    support: full
+  diff_mode:
+    support: none
+options:
+  state:
+    description:
+      - V(inspected) returns what this host knows. It works on any host, and without a quorum.
+      - V(restored) makes this manager the only one and waits for the other nodes. It fails if the cluster has a quorum,
+        unless that comes from a recovery that is not finished.
+      - V(finished) promotes the surviving managers again, and ends the recovery.
+    type: str
+    choices: [inspected, restored, finished]
+    default: inspected
+  lost:
+    description: The ids of the nodes that are lost for good, for O(state=restored).
+    type: list
+    elements: str
+    default: []
+  unlock_key:
+    description: With O(state=inspected), this key unlocks a locked manager. Check mode leaves it locked.
+    type: str
+  state_dir:
+    description: The agent's state folder. It tells a member whose agent is stopped from a host outside the cluster.
+    type: path
+    default: /var/lib/swarm-agent
+  wait_timeout:
+    description: Seconds to wait for the other nodes. A node that takes longer gets a warning.
+    type: int
+    default: 90
+"""
+
+EXAMPLES = r"""
+- name: Read what this host knows
+  swarm.cluster.swarm_quorum:
+  register: quorum_seen
+"""
+
+RETURN = r"""
+report:
+  description: The input of the filter P(swarm.cluster.quorum_plan#filter).
+  type: dict
+  returned: with O(state=inspected)
+  sample: {State: active, HasLeader: false}
+lost:
+  description: Those of O(lost) that have not reported to the new leader.
+  type: list
+  elements: str
+  returned: with O(state=restored)
+actions:
+  description: What was changed.
+  type: list
+  elements: str
+  returned: success
+"""
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.quorum import Quorum
+
+
+def main() -> None:
+    module = AnsibleModule(
+        argument_spec={
+            **CONNECTION_SPEC,
+            "state": {"type": "str", "choices": ["inspected", "restored", "finished"], "default": "inspected"},
+            "lost": {"type": "list", "elements": "str", "default": []},
+            "unlock_key": {"type": "str", "no_log": True},
+            "state_dir": {"type": "path", "default": "/var/lib/swarm-agent"},
+            "wait_timeout": {"type": "int", "default": 90},
+        },
+        supports_check_mode=True,
+    )
+    params = module.params
+    quorum = Quorum(Client(params["socket"], params["timeout"]), module.check_mode, params["wait_timeout"])
+    result: dict[str, object] = {}
+    try:
+        if params["state"] == "inspected":
+            result["report"] = quorum.inspect(params["state_dir"], params["unlock_key"] or "")
+        elif params["state"] == "restored":
+            result["lost"] = quorum.restore(params["lost"])
+        else:
+            quorum.finish()
+    except ClientError as error:
+        module.fail_json(msg=str(error), changed=bool(quorum.actions))
+    for warning in quorum.warnings:
+        module.warn(warning)
+    module.exit_json(changed=bool(quorum.actions), actions=quorum.actions, **result)
+
+
+if __name__ == "__main__":
+    main()

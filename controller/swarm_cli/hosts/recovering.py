@@ -1,0 +1,100 @@
+"""`swarm recover`. It runs the playbook twice: for the plan, and after the user's consent."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from pathlib import Path
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.preflight import manager_warning
+from ansible_collections.swarm.cluster.plugins.module_utils.quorum_plan import FORGET, RESUME
+
+from swarm_agent.model.disasters import DISASTERS_PAGE
+from swarm_cli import clusters
+from swarm_cli.output import Output
+
+from .listing import show_nodes
+from .maintenance import strike
+from .operation import Operation, chosen, operate
+from .recovery_text import fact, show_done, show_plan
+from .report import Result
+from .server import Server
+
+
+def recover(
+    yes: bool,
+    dry_run: bool,
+    abandon_volumes: bool,
+    unlock_key_file: Path | None,
+    options: argparse.Namespace,
+    output: Output,
+) -> None:
+    """Recover a cluster that has lost half of its managers or more. Switch the lost hosts off first.
+
+    The surviving manager with the newest state becomes the quorum, and the other survivors join it. The lost nodes are
+    removed, and their volumes get the newest backups. It shows its plan and asks once. It refuses while the cluster has
+    a quorum, except to finish a run that was interrupted.
+    """
+    key = _read_key(unlock_key_file) if unlock_key_file else ""
+    with operate(chosen(options), output, "recovering its quorum") as operation:
+        servers = operation.servers()
+        operation.log_in(servers, may_be_down=True)
+        if not operation.reached:
+            raise ClientError(f"no host answers. If all are lost for good, see {DISASTERS_PAGE}.")
+        variables = {"swarm_abandon_volumes": abandon_volumes or None}
+        unlocking = _key_inventory(operation, "" if dry_run else key) if key or dry_run else []
+        planned = operation.play("recover", *unlocking, recover_plan_only=True, **variables)
+        plan = fact(planned, "quorum_plan")
+        plan["refusals"] = [it.replace("set swarm_unlock_key", "add --unlock-key-file") for it in plan["refusals"]]
+        output.heading("Plan")
+        show_plan(plan, output)
+        volumes = fact(planned, "recovery_plan") if plan["action"] == RESUME else {**plan, "lines": []}
+        show_plan(volumes, output)
+        if dry_run:
+            return
+        output.confirm("Recover the cluster?", yes)
+        # At once, so that no command uses a lost manager that returns while this one is interrupted.
+        _remember(operation, servers, plan["host"])
+        if plan["action"] != FORGET:
+            report = operation.play("recover", quorum_agreed=plan, recover_agreed=volumes, **variables)
+            plan = fact(report, "quorum_plan")
+            show_nodes(report.nodes, output)
+            show_done(fact(report, "recovery_done"), output)
+            output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
+            plan["lost_hosts"] = _still_lost(plan, servers, report.nodes)
+        for name in plan["lost_hosts"]:
+            strike(operation, name)
+            output.line(f"{name} is removed from the inventory.")
+        output.heading("The cluster has a quorum. Add new managers with: swarm host add --manager SERVER...")
+
+
+def _read_key(path: Path) -> str:
+    try:
+        key = path.read_text(encoding="utf-8", errors="replace").strip()
+    except OSError as error:
+        raise ClientError(f"cannot read {path}: {error.strerror}") from None
+    if not key.startswith("SWMKEY-1-"):
+        raise ClientError(f"{path} has no unlock key; one starts with SWMKEY-1-")
+    return key
+
+
+def _key_inventory(operation: Operation, key: str) -> list[Path]:
+    """A private file, because Ansible gets extra variables on its command line."""
+    path = operation.folder / "unlock.json"
+    hosts = {name: {"swarm_unlock_key": key} for name in operation.reached}
+    clusters.write(path, json.dumps({"all": {"hosts": hosts}}))
+    return [path]
+
+
+def _remember(operation: Operation, servers: list[Server], acting: str) -> None:
+    """The acting manager comes first, also if the inventory lists it as a worker."""
+    kept = [it for it in servers if it.name == acting or (it.is_manager and it.name in operation.reached)]
+    kept.sort(key=lambda server: server.name != acting)
+    clusters.remember(operation.cluster, (f"ssh://{server}" for server in kept))
+
+
+def _still_lost(plan: Result, servers: list[Server], nodes: list[Result]) -> list[str]:
+    """A host may have come back before its node was removed."""
+    present = {text for node in nodes for text in (node["hostname"], node["address"])}
+    return [it.name for it in servers if it.name in plan["lost_hosts"] and present.isdisjoint((it.name, it.address))]

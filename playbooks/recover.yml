@@ -1,0 +1,111 @@
+---
+# Recovers a cluster that has lost half of its managers or more. Switch the lost hosts off first, and read the plan:
+#   ansible-playbook playbooks/recover.yml --check
+#   ansible-playbook playbooks/recover.yml
+# The surviving manager with the newest state becomes the quorum. The lost nodes are removed, and their volumes get the
+# newest backups. Run it again after an interruption. Afterwards, remove the lost hosts from the inventory.
+# With autolock, set swarm_unlock_key. With `recover_plan_only`, it only sets the fact quorum_plan.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
+
+- name: Find the survivors
+  hosts: managers:workers
+  become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
+  gather_facts: false
+  any_errors_fatal: true
+  roles:
+    - role: swarm
+  vars:
+    quorum_hosts: "{{ groups['managers'] | union(groups['workers'] | default([])) }}"
+    quorum_answering: >-
+      {{ quorum_hosts | map('extract', hostvars) | selectattr('quorum_seen.report', 'defined')
+         | map(attribute='inventory_hostname') | list }}
+    quorum_reports: "{{ dict(quorum_answering | zip(quorum_answering | map('extract', hostvars, ['quorum_seen', 'report']))) }}"
+    quorum_addresses: >-
+      {%- set found = {} -%}
+      {%- for name in quorum_hosts -%}
+      {%- set about = hostvars[name] -%}
+      {%- set _ = found.update({name: [about.swarm_cluster_address | default(about.cluster_address | default('')),
+                                       about.ansible_host | default(name)] | select | list}) -%}
+      {%- endfor -%}
+      {{ found }}
+  tasks:
+    - name: Check that all hosts are asked
+      ansible.builtin.assert:
+        that: quorum_hosts | difference(ansible_play_hosts_all) | length == 0
+        fail_msg: Run this without --limit. A host that is left out may have the newest state.
+        quiet: true
+      run_once: true
+
+    - name: Read what each host knows, and unlock it
+      swarm.cluster.swarm_quorum:
+        unlock_key: "{{ swarm_unlock_key | default(omit, true) }}"
+        state_dir: "{{ swarm_state_dir }}"
+      ignore_unreachable: true
+      register: quorum_seen
+
+    - name: Plan the recovery of the quorum
+      ansible.builtin.set_fact:
+        quorum_plan: "{{ quorum_reports | swarm.cluster.quorum_plan(quorum_addresses, quorum_agreed | default({})) }}"
+      run_once: true
+
+    - name: Check that the quorum can be recovered
+      ansible.builtin.assert:
+        that: quorum_plan.refusals | length == 0
+        fail_msg: "{{ quorum_plan.refusals | join('\n') }}"
+        quiet: true
+      run_once: true
+      when: not recover_plan_only | default(false)
+
+    - name: Show the plan
+      ansible.builtin.debug:
+        msg: "{{ quorum_plan.lines }}"
+      run_once: true
+      when: quorum_agreed is not defined and not recover_plan_only | default(false)
+
+    - name: Note which manager acts
+      ansible.builtin.add_host:
+        name: "{{ quorum_plan.host }}"
+        groups: [quorum_acting]
+      changed_when: false
+      when: quorum_plan.action in ['force', 'resume']
+
+- name: Recover the cluster
+  hosts: "{{ 'quorum_acting' if 'quorum_acting' in groups else 'all:!all' }}"
+  become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
+  gather_facts: false
+  roles:
+    - role: swarm
+  vars:
+    quorum_only_plans: "{{ recover_plan_only | default(false) }}"
+  tasks:
+    - name: Restore the quorum, and wait for the survivors
+      swarm.cluster.swarm_quorum:
+        state: restored
+        lost: "{{ quorum_plan.lost }}"
+        timeout: 120
+      register: quorum_restored
+      when: not quorum_only_plans
+
+    # Without a quorum, the plan above is all that is known about the volumes.
+    - name: Recover the lost nodes' volumes
+      ansible.builtin.include_tasks: tasks/recover_nodes.yml
+      vars:
+        recover_nodes: "{{ quorum_restored.lost | default(quorum_plan.lost) }}"
+      when: quorum_plan.action == 'resume' or not (ansible_check_mode or quorum_only_plans)
+
+    - name: Promote the surviving managers, and end the recovery
+      swarm.cluster.swarm_quorum:
+        state: finished
+      when: not quorum_only_plans
+
+    - name: Show the cluster
+      ansible.builtin.include_tasks: tasks/show_cluster.yml
+      when: not (ansible_check_mode or quorum_only_plans)
+
+    - name: Name the hosts to remove from the inventory
+      ansible.builtin.debug:
+        msg: Remove {{ quorum_plan.lost_hosts | join(', ') }} from the inventory.
+      when: quorum_plan.lost_hosts | length > 0 and quorum_agreed is not defined and not quorum_only_plans

@@ -100,6 +100,7 @@ OTHERS = {
         Row("swarm.content.image swarm.content.task", "on a content folder's holder and copies", "project-folders"),
         Row("swarm.deploy.data", "on a job: the data that its last run has seen", "deploy"),
         Row("swarm.deploy.holder", "on a stack's lock: who deploys", "deploy"),
+        Row("swarm.proof.folder", "on the container of a proof: its scratch folder", "proofs"),
         Row("swarm.run.of swarm.run.stack swarm.run.detached", "on the job of `swarm run`", "daily-work"),
         Row("swarm.volumes.files swarm.volumes.files.order", "on a mount: a merged folder's files", "project-folders"),
         Row("swarm.volumes.folder", "on a mount that replaces an anonymous volume", "deploy"),

@@ -28,6 +28,7 @@ ROWS = (
     ("A/activation.py A/daemon.py A/api/listener.py A/worker/socket_mounts.py", "agent_socket real_stack"),
     ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments"),
     ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/proxy.py A/*/runs.py", "project_verbs anywhere"),
+    ("A/*proof* A/cli/verify.py", "real_proofs"),
     ("A/*backup*", "backups backup_host cluster_backups cluster_repository damage restic"),
     ("A/*offsite* A/*backups/* P/*offsite*", "offsite_copy"),
     ("A/cli/* A/manager/explain.py A/model/extensions.py", "beyond"),

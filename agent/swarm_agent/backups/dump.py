@@ -68,8 +68,13 @@ async def end_command(folder: Path) -> None:
         (folder / NOTE).unlink()
 
 
+def in_shell(command: str, mark: str = "") -> list[str]:
+    """The arguments that run a command so that no failure is hidden. After a success, they print the mark."""
+    return ["sh", "-c", _SCRIPT, "sh", command, mark, "pipe" if _PIPE.search(command) else ""]
+
+
 async def _run(engine: EngineHttp, container: str, command: str, path: Path, mark: str) -> int:
-    arguments = ["sh", "-c", _SCRIPT, "sh", command, mark, "pipe" if _PIPE.search(command) else ""]
+    arguments = in_shell(command, mark)
     request = {"Cmd": arguments, "Env": [f"{VARIABLE}={mark}"], "AttachStdout": True, "AttachStderr": True}
     exec_id = decoded(dict[str, Any], await engine.ask("POST", f"/containers/{container}/exec", body=request))["Id"]
     with path.open("w+b") as file:
@@ -97,7 +102,7 @@ async def _follow(engine: EngineHttp, exec_id: str, file: BinaryIO) -> tuple[byt
     try:
         async with asyncio.timeout(LONGEST) as whole, asyncio.timeout(SILENCE) as silence:
             errors = await _receive(engine, exec_id, file, lambda: silence.reschedule(now() + SILENCE))
-            return errors, await _exit_code(engine, exec_id)
+            return errors, await exit_code(engine, exec_id)
     except TimeoutError:
         fault = (
             f"ran for {LONGEST / 3600:g} h" if whole.expired() else f"printed nothing for {SILENCE / 60:.0f} minutes"
@@ -112,7 +117,7 @@ async def _receive(engine: EngineHttp, exec_id: str, file: BinaryIO, heard: Call
     async with engine.open("POST", f"/exec/{exec_id}/start", body=body, timeout=None) as reply:
         if reply.status >= 400:
             raise refusal(reply.status, await reply.read())
-        async for stream, data in _frames(reply.content):
+        async for stream, data in frames(reply.content):
             heard()
             if stream != _STDOUT:
                 errors = (errors + data)[-MAX_ERROR:]
@@ -125,7 +130,7 @@ async def _receive(engine: EngineHttp, exec_id: str, file: BinaryIO, heard: Call
     return errors
 
 
-async def _frames(content: aiohttp.StreamReader) -> AsyncIterator[tuple[int, bytes]]:
+async def frames(content: aiohttp.StreamReader) -> AsyncIterator[tuple[int, bytes]]:
     """The engine's frames: one byte for the stream, three zeros, four bytes for the length, and the data."""
     try:
         while True:
@@ -144,7 +149,7 @@ def _append(file: BinaryIO, data: bytearray) -> None:
         raise BackupError(f"cannot write the dump: {error.strerror}") from None
 
 
-async def _exit_code(engine: EngineHttp, exec_id: str) -> int:
+async def exit_code(engine: EngineHttp, exec_id: str) -> int:
     while True:
         state = await engine.get(dict[str, Any], f"/exec/{exec_id}/json")
         if not state["Running"] and state["ExitCode"] is not None:

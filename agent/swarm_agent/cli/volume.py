@@ -24,7 +24,7 @@ from swarm_agent.model.volume_messages import MovePhase
 from swarm_agent.model.volumes import VolumeState
 from swarm_agent.model.words import size_text
 
-from . import backup, backup_jobs, transfer
+from . import backup, backup_jobs, transfer, verify
 from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
 from .volume_tasks import await_tasks
 from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
@@ -67,6 +67,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--default", choices=(MANAGED, LOCAL), help="for new services without the label")
     parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
     backup.add_commands(actions)
+    verify.add_commands(actions)
     transfer.add_commands(actions)
 
 

@@ -26,6 +26,7 @@ from swarm_agent.model.certificates import Certificate
 from swarm_agent.model.extensions import schedule
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.offsite import Offsite
+from swarm_agent.model.proofs import ProofState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.store import Store
@@ -54,6 +55,7 @@ PAST: dict[type[Any], tuple[str, ...]] = {
         "offsite.behind_since",
     ),
     Offsite: ("claimed_at",),
+    ProofState: ("updated_at", "counted_from", "tried_at", "run.started_at"),
     Certificate: ("updated_at",),
     Cluster: ("updated_at", "gossip_changed_at", "recovery.at"),
 }  # fmt: skip

@@ -30,6 +30,8 @@ from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
 from .orchestrator.rebalancer import Rebalancer
 from .orchestrator.runs import RunSweeper
+from .proofs import orders as proof_orders
+from .proofs.loop import ProofLoop
 from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
@@ -47,7 +49,7 @@ log = logging.getLogger(__name__)
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
-FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED, image_loop.FEED]
+FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED, proof_orders.FEED, image_loop.FEED]
 """What the hosts get besides Welcome and Assignments."""
 
 
@@ -88,6 +90,7 @@ class Leader:
             CertificateKeeper(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
+            ProofLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             image_loop.ImageLoop(store, self.dispatcher.reports),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,

@@ -10,6 +10,11 @@
     swarm.backup.max_pause    how long the containers may pause
     swarm.backup.before       services of the project; a deployment makes a backup before it changes one of them
 
+    swarm.backup.verify           how often the newest backup is proven, or "off"
+    swarm.backup.verify_command   a shell command that must succeed on the restored files, instead of the health check
+    swarm.backup.verify_within    how long the service may need for that
+    swarm.backup.verify_start     "false": a proof only restores the files
+
 The service need not mount the secrets. In a stack, STACK_NAME goes before NAME. Each volume has a restic repository of
 its own, REPOSITORY/VOLUME. So volumes never wait for each other's locks.
 """
@@ -22,7 +27,9 @@ from typing import Any
 
 from .backups import CLUSTER, BackupPlan
 from .cron import Schedule
-from .extensions import read_duration
+from .extensions import read_bool, read_duration
+from .proofs import ProofPlan
+from .times import SECOND
 
 PREFIX = "swarm.backup."
 REPOSITORY = "swarm.backup.repository"
@@ -34,6 +41,10 @@ COMMAND = "swarm.backup.command"
 VOLUMES = "swarm.backup.volumes"
 MAX_PAUSE = "swarm.backup.max_pause"
 BEFORE = "swarm.backup.before"  # the client that deploys acts on it, so it is no part of the plan
+VERIFY = "swarm.backup.verify"
+VERIFY_COMMAND = "swarm.backup.verify_command"
+VERIFY_WITHIN = "swarm.backup.verify_within"
+VERIFY_START = "swarm.backup.verify_start"
 
 PERIODS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 
@@ -90,6 +101,19 @@ def _pause(text: str) -> int:
     return duration
 
 
+def _every(text: str) -> int:
+    duration = 0 if text.strip().lower() == "false" else read_duration(text)  # YAML 1.1 reads a bare off as false
+    if 0 < duration < 3600 * SECOND or duration > 366 * 24 * 3600 * SECOND:
+        raise ValueError("the time between proofs must be from 1h to 366d; write e.g. 7d, or off")
+    return duration
+
+
+def _within(text: str) -> int:
+    if not SECOND <= (duration := read_duration(text)) <= 12 * 3600 * SECOND:
+        raise ValueError("the time for the service's start must be from 1s to 12h; write e.g. 10m")
+    return duration
+
+
 def _text(text: str) -> str:
     if not text.strip():
         raise ValueError("the value is empty")
@@ -108,23 +132,38 @@ FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
 }
 
 
-def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
-    """The plan in a service's labels, or None if it has no such label. Raises ValueError."""
+PROOF_FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
+    VERIFY: ("every", _every),
+    VERIFY_COMMAND: ("command", _text),
+    VERIFY_WITHIN: ("within", _within),
+    VERIFY_START: ("start", read_bool),
+}
+
+
+def _read(labels: Mapping[str, str], fields: Mapping[str, tuple[str, Callable[[str], Any]]]) -> dict[str, Any]:
     values = {}
-    for name in (name for name in labels if name.startswith(PREFIX) and name != BEFORE):
-        if name not in FIELDS:
-            raise ValueError(f"label {name} is not known; use one of {', '.join(sorted(FIELDS))}")
-        field, read = FIELDS[name]
+    for name in (name for name in labels if name in fields):
+        field, read = fields[name]
         try:
             values[field] = read(labels[name])
         except ValueError as error:
             raise ValueError(f"label {name}: {error}") from None
+    return values
+
+
+def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
+    """The plan in a service's labels, or None if it has no such label. Raises ValueError."""
+    known, given = {BEFORE, *FIELDS, *PROOF_FIELDS}, [name for name in labels if name.startswith(PREFIX)]
+    for name in given:
+        if name not in known:
+            raise ValueError(f"label {name} is not known; use one of {', '.join(sorted(known))}")
+    if not given:
+        return None
     if BEFORE in labels and not all(map(str.strip, labels[BEFORE].split(","))):
         raise ValueError(f"label {BEFORE}: name the services that wait for a backup, such as migrate")
-    if not values and BEFORE not in labels:
-        return None
-    plan = BackupPlan(**values)
+    plan = BackupPlan(**_read(labels, FIELDS))
     _check_together(plan, labels)
+    _check_proof(ProofPlan(**_read(labels, PROOF_FIELDS)), labels)
     return plan
 
 
@@ -139,9 +178,25 @@ def _check_together(plan: BackupPlan, labels: Mapping[str, str]) -> None:
         raise ValueError(f"label {MAX_PAUSE} has no effect with {COMMAND}, which pauses nothing")
 
 
+def _check_proof(proof: ProofPlan, labels: Mapping[str, str]) -> None:
+    for name in (name for name in (VERIFY_COMMAND, VERIFY_WITHIN, VERIFY_START) if name in labels):
+        if COMMAND in labels:
+            raise ValueError(f"label {name} has no effect with {COMMAND}: a proof reads a dump, but starts no service")
+        if not proof.start and name != VERIFY_START:
+            raise ValueError(f"label {name} has no effect while {VERIFY_START} is false")
+
+
 def plan_of(labels: Mapping[str, str]) -> BackupPlan | None:
     """The plan of a stored service. An older release may have stored malformed labels; they give None."""
     try:
         return read_plan(labels)
     except ValueError:
         return None
+
+
+def proof_plan_of(labels: Mapping[str, str]) -> ProofPlan:
+    """What a stored service says about proofs. Malformed labels give the defaults."""
+    try:
+        return ProofPlan(**_read(labels, PROOF_FIELDS))
+    except ValueError:
+        return ProofPlan()

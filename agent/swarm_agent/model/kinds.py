@@ -16,6 +16,7 @@ from .image_copies import ImageRecord
 from .notifications import AlertReceiver
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
 from .offsite import Offsite
+from .proofs import ProofState
 from .router_state import RouterState
 from .routes import is_router, routing
 from .runs import is_run
@@ -105,6 +106,13 @@ KINDS: dict[Kind, Traits] = {
     ),
     BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
     Offsite: Traits(listed=False),
+    ProofState: Traits(
+        indexes={
+            "node_id": lambda state: _key(state.run.node_id if state.run else ""),
+            "source": lambda state: tuple(it.volume_id for it in state.run.sources) if state.run else (),
+        },
+        listed=False,
+    ),
     Deployment: Traits(indexes={"stack": lambda one: (one.stack,)}, listed=False),
     KeptService: Traits(
         indexes={

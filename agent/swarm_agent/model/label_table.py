@@ -63,6 +63,7 @@ _ROWS = (
     Label(backup_labels.REPOSITORY, Place.SERVICE, V0_5, ((CLUSTER, V0_6),)),
     *_rows(Place.SERVICE, V0_5, (name for name in backup_labels.FIELDS if name != backup_labels.REPOSITORY)),
     Label(backup_labels.BEFORE, Place.SERVICE, V0_7),
+    *_rows(Place.SERVICE, V0_7, backup_labels.PROOF_FIELDS),
     Label(volume_labels.LABEL, Place.SERVICE, V0_5, ((volume_labels.LOCAL, V0_3),)),
     Label(kept_folders.SCRATCH, Place.SERVICE),
     Label(volume_labels.REPLICATED, Place.SERVICE),  # an older manager only keeps its warning
@@ -91,6 +92,7 @@ _ROWS = (
     *_internal(Place.SECRET, V0_3, "swarm.cluster.content", "swarm.deploy.holder"),
     *_internal(Place.HOST, V0_3, "swarm.agent.version", reboots.NEEDED, "swarm.volumes.holder"),
     *_internal(Place.HOST, V0_3, "swarm.content.image", "swarm.content.task"),
+    *_internal(Place.HOST, V0_7, "swarm.proof.folder"),
 )
 
 TABLE = LabelTable(_ROWS)

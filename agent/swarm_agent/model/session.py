@@ -19,6 +19,7 @@ from .host_use import HostUse
 from .image_copies import ImageOrders, ImageReport
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
+from .proof_messages import ProofOrders, ProofReport
 from .route_messages import RouterNews, Routes
 from .rows import PeerRow
 from .volume_messages import VolumeOrders, VolumeReport
@@ -198,6 +199,7 @@ FromNode = (
     | VolumeReport
     | RouterNews
     | BackupReport
+    | ProofReport
     | ImageReport
     | CheckReport
 )
@@ -211,6 +213,7 @@ ToNode = (
     | VolumeOrders
     | Routes
     | BackupOrders
+    | ProofOrders
     | ImageOrders
 )
 

@@ -21,10 +21,13 @@ from swarm_agent.model.backup_messages import BackupOrders
 from swarm_agent.model.checks import LINK
 from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.image_copies import ImageOrders
+from swarm_agent.model.proof_messages import ProofOrders
 from swarm_agent.model.route_messages import RouterNews, Routes
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.model.volume_messages import VolumeOrders
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.proofs.host import HostProofs
+from swarm_agent.proofs.starts import ProofTools
 from swarm_agent.router.router import Router
 from swarm_agent.volumes import moves
 from swarm_agent.volumes.keeper import VolumeKeeper
@@ -86,6 +89,8 @@ class Workload:
             agent_socket=settings.socket,
             volumes=self.volumes,
         )
+        tools = ProofTools.beside(self.worker)
+        self.proofs = HostProofs(tools, self.backups.shelves, self.volumes.root, folder.worker / "proof", news.publish)
         standard.add_to(self.checks, self.worker, folder.root)
         self._state_folder = folder.root
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
@@ -97,6 +102,7 @@ class Workload:
         )
         self.handlers[Routes] = lambda message: self.router.assign(message.table)
         self.handlers[BackupOrders] = self.backups.order
+        self.handlers[ProofOrders] = self.proofs.order
         self.started = False
         self._leaving = False
         self._parts = AsyncExitStack()
@@ -119,6 +125,8 @@ class Workload:
         self._parts.push_async_callback(lambda: self.attachments.stop(leave=self._leaving))
         await self.attachments.start()
         self._parts.push_async_callback(self.backups.stop)
+        self._parts.push_async_callback(self.proofs.stop)
+        self.proofs.start()
         self.started = True
 
     async def stop(self, *, leave: bool) -> None:

@@ -84,6 +84,7 @@ RIGHT: dict[str, Any] = {
     "/swarm-agent/v1/offsite/sync": {"Init": True, "Resume": True},
     "/swarm-agent/v1/state-backups": {"Labels": {"swarm.backup.repository": "cluster", "swarm.backup.password": "s"}},
     "/swarm-agent/v1/volumes/{id}/backups": {"Init": True},
+    "/swarm-agent/v1/volumes/{id}/proof": {"Node": "n"},
     "/swarm-agent/v1/volumes/{id}/backups/refresh": {"Node": "n"},
     "/swarm-agent/v1/volumes/{id}/restore": {"Snapshot": "abcd", "To": "new", "Node": "n", "ReplaceGeneration": 1},
     "/networks/create": {

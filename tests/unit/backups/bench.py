@@ -117,7 +117,7 @@ class Bench:
         return await self.call("POST", f"{V1}/volumes/{name}/restore", request, status)
 
 
-async def new_bench():
+async def new_bench(kind=Bench):
     def fill(tx):
         tx.create(Cluster(id="cluster"))
         for name in ("host1", "host2", "host3"):
@@ -130,7 +130,7 @@ async def new_bench():
                 Volume(id=name, name=name, state=VolumeState.READY, node_id="host1", hostname="host1", generation=1)
             )
 
-    bench = Bench()
+    bench = kind()
     await bench.store.update(fill)
     await bench.call("POST", "/secrets/create", {"Name": "password", "Data": base64.b64encode(b"hunter2").decode()})
     return bench

@@ -12,6 +12,7 @@ from swarm_agent.model.backup_messages import Access, BackupOrders, JobOrder, Mi
 from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction
 from swarm_agent.model.objects import Node
 from swarm_agent.model.offsite import Offsite
+from swarm_agent.model.proofs import ProofState
 from swarm_agent.model.transfers import Source
 from swarm_agent.model.volume_messages import DataOrigin
 from swarm_agent.model.volumes import Volume
@@ -36,7 +37,7 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
     if not parts and not view.all(BackupState):
         return None
     orders = [JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
-    return BackupOrders(orders=orders, grants=_grants(view, node))
+    return BackupOrders(orders=orders, grants=_grants(view, node) + _grants_of_proofs(view, node))
 
 
 def _offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
@@ -88,4 +89,14 @@ def _grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     )
 
 
-FEED = Feed(kinds=(BackupState, Volume, Offsite), compute=orders_for)
+def _grants_of_proofs(view: Reader, node: Node) -> list[RepositoryGrant]:
+    runs = filter(None, (state.run for state in view.all(ProofState)))
+    return sorted(
+        RepositoryGrant(volume.name, run.id, run.node_id)
+        for run in runs
+        for source in run.sources
+        if node.id in source.holders and (volume := subject(view, source.volume_id))
+    )
+
+
+FEED = Feed(kinds=(BackupState, ProofState, Volume, Offsite), compute=orders_for)

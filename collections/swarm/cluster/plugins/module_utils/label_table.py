@@ -71,6 +71,10 @@ _ROWS = (
     Label("swarm.backup.volumes", Place.SERVICE, 3),
     Label("swarm.backup.max_pause", Place.SERVICE, 3),
     Label("swarm.backup.before", Place.SERVICE, 5),
+    Label("swarm.backup.verify", Place.SERVICE, 5),
+    Label("swarm.backup.verify_command", Place.SERVICE, 5),
+    Label("swarm.backup.verify_within", Place.SERVICE, 5),
+    Label("swarm.backup.verify_start", Place.SERVICE, 5),
     Label("swarm.volumes", Place.SERVICE, 3, (("local", 1),)),
     Label("swarm.volumes.scratch", Place.SERVICE, 1),
     Label("swarm.volumes.replicated", Place.SERVICE, 1),
@@ -130,6 +134,7 @@ _ROWS = (
     Label("swarm.volumes.holder", Place.HOST, 1, is_internal=True),
     Label("swarm.content.image", Place.HOST, 1, is_internal=True),
     Label("swarm.content.task", Place.HOST, 1, is_internal=True),
+    Label("swarm.proof.folder", Place.HOST, 5, is_internal=True),
 )
 
 TABLE = LabelTable(_ROWS)

@@ -1,0 +1,1 @@
+"""A host's side of the proofs of backups (docs/design/proofs.md)."""

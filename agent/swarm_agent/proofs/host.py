@@ -1,0 +1,137 @@
+"""This host's proofs: runs those that the leader orders, ends the others, and removes what any proof has left.
+
+One sweep removes everything, after a success as after a crash. A file in the agent's state folder exists while there
+may be something to remove, so a new agent sweeps before it has heard from a leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from swarm_agent.background import end, is_set_within
+from swarm_agent.backups.shelves import Shelves
+from swarm_agent.model.errors import ClusterError, reason_of
+from swarm_agent.model.proof_messages import ProofOrder, ProofOrders, ProofProgress, ProofReport, ProofResult
+from swarm_agent.model.proofs import ProofVerdict
+from swarm_agent.volumes import programs
+from swarm_agent.volumes.store import sync_folder
+
+from .run import ProofWork
+from .starts import LABEL, ProofTools
+
+log = logging.getLogger(__name__)
+
+HOME = "proofs"
+RETRY = 5.0  # seconds until the next sweep after an error
+STOP_SECONDS = 20.0  # for the sweep of an agent that stops; the next agent finishes it
+
+
+class HostProofs:
+    """Runs one proof at a time. `root()` is the agent's folder on the volumes' file system."""
+
+    def __init__(
+        self,
+        tools: ProofTools,
+        shelves: Shelves,
+        root: Callable[[], Awaitable[Path]],
+        marker: Path,
+        publish: Callable[[ProofReport], None],
+    ) -> None:
+        self._tools, self._shelves, self._root, self._marker, self._publish = tools, shelves, root, marker, publish
+        self._orders: dict[str, ProofOrder] = {}
+        self._progress: dict[str, ProofProgress] = {}
+        self._running: tuple[str, asyncio.Task[ProofResult]] | None = None
+        self._wake = asyncio.Event()
+        self._loop: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        self._loop = asyncio.create_task(self._follow_orders(), name="proofs")
+
+    def order(self, message: ProofOrders) -> None:
+        self._orders = {order.id: order for order in message.orders}
+        if self._running is not None and self._running[0] not in self._orders and not self._running[1].cancelling():
+            self._running[1].cancel()
+        self._wake.set()
+
+    async def stop(self) -> None:
+        await end(self._loop)
+        try:
+            async with asyncio.timeout(STOP_SECONDS):
+                await end(self._running[1] if self._running is not None else None)
+                await self._sweep()
+        except (ClusterError, OSError) as error:
+            log.warning("cannot clean up after a proof: %s", reason_of(error))
+
+    async def _follow_orders(self) -> None:
+        while True:
+            self._wake.clear()
+            self._progress = {id_: it for id_, it in self._progress.items() if id_ in self._orders}
+            is_clean = await self._try_sweep()
+            order = next((it for it in self._orders.values() if it.id not in self._progress), None)
+            if order is None:
+                await is_set_within(self._wake, None if is_clean else RETRY)
+            elif is_clean:
+                await self._carry_out(order)
+            else:
+                self._report(order.id, result=ProofResult(ProofVerdict.POSTPONED, "an earlier proof cannot be removed"))
+
+    async def _carry_out(self, order: ProofOrder) -> None:
+        """The result follows the sweep, so nothing is left when a user hears of it."""
+        work = asyncio.create_task(self._run(order), name=f"proof {order.id}")
+        self._running = order.id, work
+        await asyncio.wait([work])
+        self._running = None
+        await self._try_sweep()
+        if work.cancelled():
+            self._progress.pop(order.id, None)
+        else:
+            self._report(order.id, result=work.result())
+
+    async def _run(self, order: ProofOrder) -> ProofResult:
+        try:
+            self._marker.parent.mkdir(parents=True, exist_ok=True)
+            self._marker.touch()
+            await asyncio.to_thread(sync_folder, self._marker.parent)
+            folder = await self._root() / HOME / order.id
+            folder.mkdir(mode=0o700, parents=True)
+            work = ProofWork(self._tools, self._shelves, order, folder, lambda it: self._report(order.id, phase=it))
+            return await work.run()
+        except Exception as error:
+            if not isinstance(error, ClusterError | OSError):
+                log.exception("proof %s ended with an error", order.id)
+            return ProofResult(ProofVerdict.POSTPONED, reason_of(error))
+
+    def _report(self, id_: str, **news: object) -> None:
+        self._progress[id_] = replace(self._progress.get(id_, ProofProgress(id_)), **news)
+        self._publish(ProofReport(proofs=list(self._progress.values())))
+
+    async def _try_sweep(self) -> bool:
+        try:
+            await self._sweep()
+        except (ClusterError, OSError) as error:
+            log.warning("cannot clean up after a proof: %s", reason_of(error))
+            return False
+        return True
+
+    async def _sweep(self) -> None:
+        if not self._marker.exists():
+            return
+        tools, home = self._tools, await self._root() / HOME
+        await self._remove_containers(home)
+        await asyncio.to_thread(tools.files.remove_all)
+        for folder in list(home.iterdir()) if home.is_dir() else ():
+            await tools.contents.remove(folder.name)
+        await tools.contents.release()
+        await programs.delete(home)
+        await self._remove_containers(home)  # the engine finishes a creation that nobody waits for any more
+        self._marker.unlink()
+
+    async def _remove_containers(self, home: Path) -> None:
+        for container in await self._tools.engine.list_containers([LABEL]):
+            if Path((container.labels or {})[LABEL]).parent == home:
+                await self._tools.engine.remove(container.id)

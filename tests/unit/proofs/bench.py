@@ -1,0 +1,52 @@
+"""The leader's side of backups, with the loop for proofs."""
+
+import random
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.proofs import schedule
+from swarm_agent.manager.proofs.loop import ProofLoop
+from swarm_agent.manager.proofs.orders import orders_for
+from swarm_agent.model.levels import V0_7
+from swarm_agent.model.objects import AgentDescription, Node
+from swarm_agent.model.proof_messages import ProofOrders
+from tests.unit.backups.bench import V1, Bench, new_bench
+
+
+class BothLoops:
+    def __init__(self, *loops):
+        self.loops = loops
+
+    async def reconcile(self):
+        for loop in self.loops:
+            await loop.reconcile()
+
+
+class ProofBench(Bench):
+    @classmethod
+    async def new(cls):
+        def upgrade(tx):
+            for node in tx.all(Node):
+                about = replace(node.description, agent=AgentDescription(feature_level=V0_7))
+                tx.update(replace(node, description=about))
+            levels.raise_to(tx, V0_7)
+
+        bench = await new_bench(cls)
+        await bench.store.update(upgrade)
+        return bench
+
+    def new_leader(self):
+        super().new_leader()
+        rng = random.Random(-self.store.view().index - 0.5)
+        self.loop = BothLoops(self.loop, ProofLoop(self.store, self.reports, clock=lambda: self.now, rng=rng))
+
+    async def verify(self, name="db", status=200, **request):
+        return await self.call("POST", f"{V1}/volumes/{name}/proof", request, status)
+
+    def proofs(self, name="db"):
+        return schedule.health(self.store.view(), name, self.now)
+
+    def proof_orders(self, host):
+        view = self.store.view()
+        return orders_for(view, view.get(Node, host)) or ProofOrders()

@@ -96,6 +96,7 @@ OTHERS = {
         Row("swarm.cluster.content", "on a secret or config: a hash of its content", "modules"),
         Row("swarm.cluster.reboot", "on a node: a reboot has begun", "reboots"),
         Row("swarm.cluster.registry_login", "on a service: a hash of its credentials", "registries"),
+        Row("swarm.cluster.restore", "on the cluster: `swarm restore` has not finished, or was a trial", "restore"),
         Row("swarm.cluster.upgrade", "on a node: the upgrade has drained it", "upgrades"),
         Row("swarm.content.image swarm.content.task", "on a content folder's holder and copies", "project-folders"),
         Row("swarm.deploy.data", "on a job: the data that its last run has seen", "deploy"),

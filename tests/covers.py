@@ -58,6 +58,7 @@ ROWS = (
     ("P/modules/* U/service* U/declare.py U/blob* P/plugin_utils/community_docker.py", "modules community_docker"),
     ("P/plugin_utils/compose/*", "compose_reference beside_compose"),
     ("U/deployment/* U/stack* S/project/deploy.py", "deploy deploy_outcomes kept_folders upgrade_project"),
+    ("*restor* A/*/state* A/*offsite* U/recovery*", "lost_cluster"),
     ("S/project/*", "project_verbs"),
     ("S/manager.py S/connection.py S/endpoint.py P/plugin_utils/tunnel.py P/inventory/*", "ssh_ways"),
     ("S/hosts/* S/clusters.py", "one_command"),

@@ -12,10 +12,11 @@ import tempfile
 import zipfile
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from swarm_agent.model.backup_labels import read_repository
 from swarm_agent.model.backup_messages import Access
-from swarm_agent.model.backups import CLUSTER, STATE, Snapshot
+from swarm_agent.model.backups import CLUSTER, STATE, Snapshot, newest_first
 from swarm_agent.volumes.store import VolumeStore
 
 from . import repository, room
@@ -36,9 +37,16 @@ def pack(data_root: Path, file: Path) -> bool:
     return True
 
 
-def fetch(sources: Sequence[str], password: bytes, keys: bytes, wanted: str, file: Path) -> tuple[Snapshot, list[str]]:
-    """Write the newest backup whose id begins with `wanted`. Also returns why sources could not be read. Raises
-    BackupError, OSError."""
+class FetchedState(NamedTuple):
+    """`newest` is that of the same cluster. `errors` say why sources could not be read."""
+
+    snapshot: Snapshot
+    newest: Snapshot
+    errors: list[str]
+
+
+def fetch(sources: Sequence[str], password: bytes, keys: bytes, wanted: str, file: Path) -> FetchedState:
+    """Write the newest backup whose id begins with `wanted`. Raises BackupError, OSError."""
     found: dict[Snapshot, list[Restic]] = {}
     errors = []
     with contextlib.ExitStack() as stack:
@@ -61,7 +69,7 @@ def fetch(sources: Sequence[str], password: bytes, keys: bytes, wanted: str, fil
             else:
                 file.touch(mode=0o600)
                 shutil.copyfile(target / DUMP, file)
-                return chosen, errors
+                return FetchedState(chosen, newest_first(it for it in found if it.series == chosen.series)[0], errors)
     raise BackupError("; ".join(errors))
 
 

@@ -4,15 +4,17 @@
     swarmctl state backups
     swarmctl state save --key-file /root/backup.key cluster.state
 
-Keep a copy of the password outside the cluster. restore.yml rebuilds a lost cluster from such a backup."""
+Keep a copy of the password outside the cluster. `swarm restore` rebuilds a lost cluster from such a backup."""
 
 from __future__ import annotations
 
+import tempfile
 from pathlib import Path
 
+import msgspec
 from rich.console import Console
 
-from swarm_agent.model.backup_labels import KEEP, KEYS, PASSWORD, REPOSITORY, SCHEDULE
+from swarm_agent.model.backup_labels import KEEP, KEYS, PASSWORD, REPOSITORY, SCHEDULE, read_repository
 from swarm_agent.model.backups import STATE, STATE_KEEP, STATE_SCHEDULE
 from swarm_agent.model.errors import ClusterError
 
@@ -43,9 +45,12 @@ def add_commands(commands: Commands) -> None:
     parser = add_command(actions, "fetch", fetch, "write a state backup to a file, without a cluster")
     parser.add_argument("file", type=Path, metavar="FILE")
     parser.add_argument("sources", nargs="+", metavar="SOURCE", help="a repository, or a file from `state pack`")
-    parser.add_argument("--backup", dest="wanted", metavar="ID", default="", help="which one (default: the newest)")
-    parser.add_argument("--key-file", type=Path, help=f"file with the password (default: ${VARIABLE} or a prompt)")
-    parser.add_argument("--access-file", type=Path, help="file with the keys for S3 or SFTP")
+    reading = add_command(actions, "inspect", contents, "print what a repository can bring back, as JSON")
+    reading.add_argument("source", metavar="REPOSITORY", help="s3:URL, sftp://USER@HOST/PATH or /FOLDER")
+    for one in (parser, reading):
+        one.add_argument("--backup", dest="wanted", metavar="ID", default="", help="which one (default: the newest)")
+        one.add_argument("--key-file", type=Path, help=f"file with the password (default: ${VARIABLE} or a prompt)")
+        one.add_argument("--access-file", type=Path, help="file with the keys for S3 or SFTP")
 
 
 def set_plan(
@@ -96,10 +101,29 @@ def fetch(
     password = secret_of(key_file).strip()
     try:
         keys = access_file.read_bytes() if access_file else b""
-        found, unread = state_files.fetch(sources, password, keys, wanted, file)
+        found, _newest, unread = state_files.fetch(sources, password, keys, wanted, file)
     except (ClusterError, OSError) as error:
         raise CommandError(str(error)) from None
     for text in unread:
         console.print(f"Warning: {text}", soft_wrap=True)
     console.print(f"State backup {found.id[: jobs.ID]} is {jobs.age(found.time)} old.")
     show(file, *inspect(file, password), console)
+
+
+def contents(console: Console, source: str, wanted: str, key_file: Path | None, access_file: Path | None) -> None:
+    """Print the hosts, names and services of a state backup, and the newest backup of each of its volumes.
+
+    It runs on a host, needs no cluster, and changes nothing. `swarm restore` makes its plan from this."""
+    from swarm_agent.backups import state_contents, state_files  # only hosts can import these
+    from swarm_agent.node import state_backup
+
+    password = secret_of(key_file).strip()
+    try:
+        place, keys = read_repository(source), access_file.read_bytes() if access_file else b""
+        with tempfile.NamedTemporaryFile() as file:
+            found = state_files.fetch([place], password, keys, wanted, Path(file.name))
+            view = state_backup.load(Path(file.name), password).view
+    except (ClusterError, OSError, ValueError) as error:
+        raise CommandError(str(error)) from None
+    answer = {"Snapshot": found.snapshot, "Newest": found.newest, "Contents": state_contents.read(view, place, keys)}
+    console.print(msgspec.json.format(msgspec.json.encode(answer)).decode(), soft_wrap=True)

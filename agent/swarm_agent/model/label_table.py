@@ -19,6 +19,7 @@ from . import (
     notify_settings,
     project_folders,
     reboots,
+    restoring,
     router_settings,
     routes,
     runs,
@@ -89,6 +90,7 @@ _ROWS = (
     *_internal(Place.MOUNT, V0_7, merged_folders.FILES, merged_folders.ORDER),
     *_internal(Place.NODE, V0_3, "swarm.cluster.upgrade"),
     *_internal(Place.NODE, V0_7, reboots.LABEL),
+    *_internal(Place.CLUSTER, V0_3, restoring.LABEL),  # a state of any level may be restored
     *_internal(Place.SECRET, V0_3, "swarm.cluster.content", "swarm.deploy.holder"),
     *_internal(Place.HOST, V0_3, "swarm.agent.version", reboots.NEEDED, "swarm.volumes.holder"),
     *_internal(Place.HOST, V0_3, "swarm.content.image", "swarm.content.task"),

@@ -54,10 +54,13 @@ class SnapshotRequest(Object, frozen=True):
 
 
 class RestoreRequest(Object, frozen=True):
-    """POST /swarm-agent/v1/restore. `path`: the snapshot on this host. Addresses as in InitRequest."""
+    """POST /swarm-agent/v1/restore. `path`: the snapshot on this host. Addresses as in InitRequest.
+
+    With `progress`, all hosts of the snapshot are lost. It becomes the value of the label in model/restoring.py."""
 
     path: str = always(str)
     secret: str = always(str)
+    progress: str = ""
     listen_addr: str = always(str)
     advertise_addr: str = always(str)
     data_path_addr: str = always(str)

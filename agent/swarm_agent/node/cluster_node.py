@@ -465,7 +465,7 @@ class ClusterNode:
             self._check_outside()
             saved = await asyncio.to_thread(state_backup.load, Path(request.path), secret)
             where = await address_change.resolve(request, self._engine, self._port)
-            new = await state_backup.begin(saved, where, socket.gethostname(), new_id(self._rng))
+            new = await state_backup.begin(saved, where, socket.gethostname(), new_id(self._rng), request.progress)
             node_id = await self._found(new)
             log.info("cluster %s restored from the snapshot of %s", new.state.cluster_id, saved.head.created)
             return node_id

@@ -5,12 +5,17 @@ secrets and node objects. Its raft group is new, with the restoring host as the 
 --force-new-cluster. The host takes over the node object with its host name, if there is one, so labels survive the loss
 of all machines.
 
+`swarm restore` says that all hosts are lost. The host is then a new node, and all others are down from the start. So
+their volumes count as lost, and are recovered from backups.
+
 Workers of the old cluster find the restored manager when it has the address of a manager that they know.
 """
 
 from __future__ import annotations
 
 import asyncio
+import base64
+import secrets
 import socket
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from pathlib import Path
@@ -23,7 +28,8 @@ from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.management.server.signing import sign
 from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
-from swarm_agent.model import times
+from swarm_agent.manager.gossip_keys import KEY_SIZE
+from swarm_agent.model import restoring, times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.objects import Cluster, Node, NodeDescription
 from swarm_agent.model.specs import NodeSpec
@@ -115,19 +121,25 @@ def identity_for(view: View, hostname: str, fresh: str) -> str:
     return namesakes[0].id if len(namesakes) == 1 else fresh
 
 
-async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> NewCluster:
-    """The backup's cluster with this host as its only manager. `fresh` is a new node id. Raises ClusterError when an
-    external CA does not sign."""
+async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str, progress: str = "") -> NewCluster:
+    """The backup's cluster with this host as its only manager. `fresh` is a new node id, and `progress` is as in
+    RestoreRequest. Raises ClusterError when an external CA does not sign."""
     cluster = saved.view.all(Cluster)[0]
-    state = first_manager(where, identity_for(saved.view, hostname, fresh), cluster.id)
+    state = first_manager(where, fresh if progress else identity_for(saved.view, hostname, fresh), cluster.id)
     key = await asyncio.to_thread(authority.new_key)
     identity = Identity(state.node_id, "manager", cluster.id)
     cert = await sign(cluster, authority.new_signing_request(key), identity, tls.root_only_context)
+
+    def first_change(tx: Tx) -> None:
+        take_over(tx, state, hostname)
+        if progress:
+            give_up_hosts(tx, state.node_id, progress, secrets.token_bytes(KEY_SIZE))
+
     return NewCluster(
         state,
         NodeCertificate(cluster.trust_bundle, cert, key),
         locking.parse_unlock_key(cluster.unlock_key),
-        lambda tx: take_over(tx, state, hostname),
+        first_change,
         lambda folder, keys: write_initial_snapshot(folder, keys.raft_keys().raw, saved.head, saved.parts, state),
     )
 
@@ -145,3 +157,16 @@ def take_over(tx: Tx, state: SavedState, hostname: str) -> None:
         if state.node_id in cluster.blacklisted:
             kept = {id_: until for id_, until in cluster.blacklisted.items() if id_ != state.node_id}
             tx.update(replace(cluster, blacklisted=kept))
+
+
+def give_up_hosts(tx: Tx, node_id: str, progress: str, gossip_key: bytes) -> None:
+    """Count all other nodes as down, and mark the restore as unfinished.
+
+    The old hosts may run, as during a trial. With their gossip key, the two clusters would mix their routes and names.
+    """
+    for node in tx.all(Node):
+        if node.id != node_id:
+            tx.update(replace(node, status=replace(node.status, state="down", message="lost before the restore")))
+    for cluster in tx.all(Cluster):
+        spec = replace(cluster.spec, labels={**cluster.spec.labels, restoring.LABEL: progress})
+        tx.update(replace(cluster, spec=spec, gossip_keys=[base64.b64encode(gossip_key).decode()], gossip_step=0))

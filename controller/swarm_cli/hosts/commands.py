@@ -9,7 +9,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.absence import COSTS
 
 from swarm_cli.arguments import Commands, add_drop_writes, add_format, add_verb, positive
 
-from . import joining, listing, maintenance, rebooting, recovering, remembered, replacing
+from . import joining, listing, maintenance, rebooting, recovering, remembered, replacing, restoring
 
 _ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
 _NO_FIREWALL = "open no port in these servers' own firewalls"
@@ -19,13 +19,10 @@ def add_commands(commands: Commands) -> None:
     """Add `init`, `host`, `upgrade` and `cluster`."""
     init = _with_playbook(add_verb(commands, "init", joining.init, "turn servers into a cluster"))
     init.add_argument("addresses", nargs="*", metavar="SERVER", help=_ADDRESS)
-    init.add_argument("--managers", type=positive, metavar="N", help="make the first N servers managers")
-    init.add_argument("--no-router", action="store_true", help="leave the ports 80 and 443 free")
-    init.add_argument("--router-address", metavar="IP", help="a free address that moves to a working router")
-    init.add_argument("--encryption", choices=("on", "off"), help="between hosts (default: on if an address is public)")
-    init.add_argument("--no-firewall", action="store_true", help=_NO_FIREWALL)
+    _add_setup(init)
     init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
 
+    _add_restore(add_verb(commands, "restore", restoring.restore, "bring a lost cluster back on empty servers"))
     _add_host_verbs(_group(commands, "host", "list, add, drain, reboot, replace and remove hosts"))
 
     upgrade = _with_playbook(add_verb(commands, "upgrade", maintenance.upgrade, "install this version on all hosts"))
@@ -38,6 +35,28 @@ def add_commands(commands: Commands) -> None:
     _add_recover(_with_playbook(add_verb(commands, "recover", recovering.recover, "recover from a lost quorum")))
 
     _add_cluster_verbs(_group(commands, "cluster", "list and choose the clusters that this machine remembers"))
+
+
+def _add_setup(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--managers", type=positive, metavar="N", help="make the first N servers managers")
+    parser.add_argument("--no-router", action="store_true", help="leave the ports 80 and 443 free")
+    parser.add_argument("--router-address", metavar="IP", help="a free address that moves to a working router")
+    encryption = "between hosts (default: on if an address is public)"
+    parser.add_argument("--encryption", choices=("on", "off"), help=encryption)
+    parser.add_argument("--no-firewall", action="store_true", help=_NO_FIREWALL)
+
+
+def _add_restore(parser: argparse.ArgumentParser) -> None:
+    _with_playbook(parser).add_argument("repository", metavar="REPOSITORY", help="as in `swarm offsite set`")
+    parser.add_argument("addresses", nargs="+", metavar="SERVER", help=_ADDRESS)
+    parser.add_argument("--keys-file", metavar="FILE", help="the keys for S3 or SFTP")
+    parser.add_argument("--password-file", required=True, metavar="FILE", help="the password of the state backups")
+    parser.add_argument("--backup", dest="snapshot", metavar="ID", help="which state backup (default: the newest)")
+    parser.add_argument("--trial", action="store_true", help="the original still runs; write to no repository")
+    parser.add_argument("--abandon-volumes", action="store_true", help="go on although some data has no backup")
+    parser.add_argument("--dry-run", action="store_true", help="install the first server, show the plan, and stop")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+    _add_setup(parser)
 
 
 def _add_host_verbs(verbs: Commands) -> None:

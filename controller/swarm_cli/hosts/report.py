@@ -15,11 +15,15 @@ _SOME_UNREACHABLE = 4  # Ansible's exit code, also for a file that it cannot rea
 _ENDS = ("runner_on_ok", "runner_on_failed", "runner_on_skipped", "runner_on_unreachable")
 _ON_THIS_MACHINE = ("debug", "set_fact")
 _SHOWN = 5  # hosts in a line of progress
-_ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready", "swarm_recovery")  # their host is not the one concerned
+# The host that runs these modules is not the one concerned.
+_ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready", "swarm_recovery", "swarm_restore")
 _PRINTED_BY_VERBS = ("Show the cluster", "Show the plan", "Show the result")
 # The playbooks' advice, in this command's terms.
 _ADVICE = {
     "-e swarm_abandon_volumes=true": "--abandon-volumes",
+    "-e swarm_restore_trial=true": "--trial",
+    "-e swarm_router_address=": "--router-address ",
+    "-e swarm_backup_id=": "--backup ",
     "set drop_writes, or in a playbook add -e swarm_drop_writes=true": "add --drop-writes",
     "`swarmctl ": "`swarm ",
     "playbooks/add_nodes.yml": "`swarm host add`",

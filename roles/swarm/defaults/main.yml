@@ -119,6 +119,7 @@ swarm_restore_host: >-
 swarm_restore_advertise_addr: >-
   {{ restore_advertise_addr if q("ansible.builtin.varnames", "^restore_advertise_addr$")
      else "" }}
+swarm_restore_trial: false
 swarm_rotate_cert: >-
   {{ rotate_cert if q("ansible.builtin.varnames", "^rotate_cert$")
      else "" }}

@@ -318,7 +318,7 @@ swarm_variables:
     type: int
     default: 300
 
-  # backup.yml, restore.yml
+  # backup.yml, restore.yml, restore_cluster.yml
   swarm_backup_key_file:
     old_name: backup_key_file
     description: File on the controller with the passphrase that encrypts backups.
@@ -332,7 +332,7 @@ swarm_variables:
     type: str
     default: ""
   swarm_backup_repository:
-    description: Repository of the scheduled state backups, from which C(restore.yml) reads instead of a file.
+    description: The off-site copy, or the repository of the state backups. C(restore.yml) reads it instead of a file.
     type: str
     default: ""
   swarm_backup_access_file:
@@ -340,7 +340,7 @@ swarm_variables:
     type: str
     default: ""
   swarm_backup_id:
-    description: State backup in that repository that C(restore.yml) takes. Empty means the newest.
+    description: State backup in that repository that a restore takes. Empty means the newest.
     type: str
     default: ""
   swarm_snapshot_folder:
@@ -357,6 +357,10 @@ swarm_variables:
     description: Address that the restoring host advertises. Empty means its only address.
     type: str
     default: ""
+  swarm_restore_trial:
+    description: Whether C(restore_cluster.yml) restores beside a cluster that still runs. The backups then stay off.
+    type: bool
+    default: false
 
   # rotate_ca.yml, rotate_tokens.yml
   swarm_rotate_cert:

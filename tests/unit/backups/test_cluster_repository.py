@@ -316,7 +316,7 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     def fetch(wanted="", password=b"long enough"):
         return asyncio.to_thread(state_files.fetch, list(map(str, packs)), password, b"", wanted, tmp_path / "state")
 
-    assert await fetch() == (bench.state(STATE).last, [])
+    assert await fetch() == (bench.state(STATE).last, bench.state(STATE).last, [])
     assert (tmp_path / "state").read_bytes().startswith(b"the state at")
     with pytest.raises(BackupError, match="wrong password"):
         await fetch(password=b"another one")
@@ -328,7 +328,9 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     packs[0].write_text("cut short")
     with pytest.raises(BackupError, match="several clusters"):
         await fetch()
-    assert await fetch(first.id[:8]) == (first, [f"{packs[0]}: File is not a zip file"])
+    chosen, newest, errors = await fetch(first.id[:8])
+    assert (chosen, errors) == (first, [f"{packs[0]}: File is not a zip file"])
+    assert newest.series == first.series and newest.order > first.order
 
 
 async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(cluster, bench, monkeypatch):

@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.model import restoring
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, Secret
 from swarm_agent.model.session import ManagerPeer
@@ -106,3 +107,14 @@ async def test_a_wrong_secret_and_a_missing_file_are_reported(file):
 def test_a_weak_secret_is_refused():
     with pytest.raises(BadRequest, match="at least 8 bytes"):
         state_backup.check_secret(b"1234567")
+
+
+async def test_after_the_loss_of_all_hosts_the_old_nodes_are_down_and_share_no_gossip(file):
+    saved, store = state_backup.load(file, SECRET).view, memory_store()
+    await store.update(lambda tx: [tx.create(obj) for kind in (Cluster, Node) for obj in saved.all(kind)])
+    await store.update(lambda tx: state_backup.give_up_hosts(tx, "m2", "paused a b", b"new key"))
+    view = store.view()
+    assert {node.id: node.status.state for node in view.all(Node)} == {"m1": "down", "m2": ""}
+    [cluster] = view.all(Cluster)
+    assert cluster.gossip_keys == ["bmV3IGtleQ=="] and restoring.is_paused(cluster.spec.labels)
+    await store.close()

@@ -10,13 +10,14 @@ from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.manager.volumes import records, starts
+from swarm_agent.model import restoring
 from swarm_agent.model.backup_api import BUSY, START_WITHIN, STARTING, Outlook, Started
 from swarm_agent.model.backup_labels import PASSWORD, REPOSITORY
 from swarm_agent.model.backups import CLUSTER, BackupState, Job, JobAction, JobOutcome, Snapshot
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_7
-from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
@@ -94,6 +95,8 @@ def start_backup(
 ) -> Started:
     """Back up the volume together with the others of its task. Raises Conflict."""
     plan = state_of(tx, volume).plan
+    if plan.repository != CLUSTER and any(restoring.is_paused(it.spec.labels) for it in tx.all(Cluster)):
+        raise Conflict(restoring.WHY_PAUSED)
     group = [find_subject(tx, name) for name in use.together] if use is not None else [volume]
     for member in group:
         _check_source(tx, member, volume.node_id)

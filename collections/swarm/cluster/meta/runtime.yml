@@ -21,6 +21,7 @@ action_groups:
     - swarm_ready
     - swarm_reboot
     - swarm_recovery
+    - swarm_restore
     - swarm_secret
     - swarm_secret_info
     - swarm_service

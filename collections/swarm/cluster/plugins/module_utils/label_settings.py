@@ -16,7 +16,7 @@ SECRETS = {
     "notify": "swarm.notify.secret",
 }
 """The options that are stored as secrets, each with the label that names its secret."""
-KEPT = ("swarm.limits.", "swarm.http.", "swarm.notify.", "swarm.volumes.", "swarm.encryption.")
+KEPT = ("swarm.limits.", "swarm.http.", "swarm.notify.", "swarm.volumes.", "swarm.encryption.", "swarm.cluster.")
 """Prefixes of the labels that hold settings. The option `labels` does not remove them."""
 
 

@@ -127,6 +127,7 @@ _ROWS = (
     Label("swarm.volumes.files.order", Place.MOUNT, 5, is_internal=True),
     Label("swarm.cluster.upgrade", Place.NODE, 1, is_internal=True),
     Label("swarm.cluster.reboot", Place.NODE, 5, is_internal=True),
+    Label("swarm.cluster.restore", Place.CLUSTER, 1, is_internal=True),
     Label("swarm.cluster.content", Place.SECRET, 1, is_internal=True),
     Label("swarm.deploy.holder", Place.SECRET, 1, is_internal=True),
     Label("swarm.agent.version", Place.HOST, 1, is_internal=True),

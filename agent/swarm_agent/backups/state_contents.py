@@ -1,0 +1,180 @@
+"""What a restore of a state backup would bring back, for its plan. It needs no cluster, and changes no repository.
+
+The state has the passwords of the volumes' repositories. It is older than their last backups, so they are listed anew.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.backups import jobs, offsite
+from swarm_agent.manager.control import backup_plans
+from swarm_agent.manager.images import holdings
+from swarm_agent.manager.predicates import is_live
+from swarm_agent.manager.scheduler.mobility import host_folders
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backups import CLUSTER, STATE, BackupState, Snapshot
+from swarm_agent.model.base import Object, always
+from swarm_agent.model.certificates import Certificate
+from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.encryption import wants_encryption
+from swarm_agent.model.objects import Cluster, Network, Node, Service, Task
+from swarm_agent.model.router_state import RouterState
+from swarm_agent.model.routes import is_router, routing
+from swarm_agent.model.times import SECOND
+from swarm_agent.model.volume_labels import LABEL, LOCAL, mounts_of
+from swarm_agent.model.volumes import Volume, VolumeState
+from swarm_agent.store.view import Reader
+
+from . import repository
+from .errors import BackupError
+from .restic import Restic
+
+_AT_ONCE = 4  # repositories; restic takes about 60 MiB to open one
+
+
+class SavedHost(Object, frozen=True):
+    id: str = always(str)
+    hostname: str = always(str)
+    address: str = always(str)
+    manager: str = always(str)  # HOST:PORT; "" for a worker
+    router: bool = always(bool)
+
+
+class SavedVolume(Object, frozen=True):
+    name: str = always(str)
+    node_id: str = always(str)
+    snapshot: Snapshot | None = None  # the newest of its present data
+    problem: str = always(str)  # why it has none
+
+
+class SavedName(Object, frozen=True):
+    """A name that the routers serve. `certificate` is empty unless only this cluster has its key."""
+
+    name: str = always(str)
+    certificate: str = always(str)
+    not_after: int = always(int)  # seconds since the epoch; 0 without a certificate
+
+
+class SavedContents(Object, frozen=True):
+    """It has no secret."""
+
+    cluster_id: str = always(str)
+    root: str = always(str)
+    is_copy: bool = always(bool)  # the repository is the cluster's off-site copy, perhaps at a new address
+    autolock: bool = always(bool)
+    encrypted: bool = always(bool)
+    data_path_port: int = always(int)
+    certificate_seconds: int = always(int)
+    subnets: list[str] = always(list)
+    floating: list[str] = always(list)
+    hosts: list[SavedHost] = always(list)
+    volumes: list[SavedVolume] = always(list)
+    names: list[SavedName] = always(list)
+    services: list[str] = always(list)
+    unmanaged: dict[str, list[str]] = always(dict)  # by service: the volumes and folders that no backup has
+    built: dict[str, str] = always(dict)  # the project of each service whose image or content no registry has
+
+
+def read(view: Reader, place: str, keys: bytes) -> SavedContents:
+    """`place` and `keys` are those of the repository that the state came from. Blocks."""
+    return replace(without_volumes(view, place), volumes=asyncio.run(_volumes(view, place, keys)))
+
+
+def without_volumes(view: Reader, place: str) -> SavedContents:
+    """What the state alone tells. Pure."""
+    cluster, services = view.all(Cluster)[0], view.all(Service)
+    reports = [router.report for router in view.all(RouterState)]
+    return SavedContents(
+        cluster_id=cluster.id,
+        root=cluster.trust_bundle,
+        is_copy=_is_copy(view, place),
+        autolock=bool(cluster.unlock_key),
+        encrypted=wants_encryption(cluster.spec.labels),
+        data_path_port=cluster.data_path_port,
+        certificate_seconds=cluster.spec.ca_config.node_cert_expiry // SECOND,
+        subnets=sorted(subnet for network in view.all(Network) for subnet in _subnets(network)),
+        floating=sorted({report.floating.address for report in reports if report.floating is not None}),
+        hosts=sorted(map(_host, view.all(Node)), key=lambda host: (host.hostname, host.id)),
+        names=list(_names(view, services)),
+        services=sorted(service.spec.name for service in services),
+        unmanaged={it.spec.name: data for it in services if (data := _unmanaged(view, it))},
+        built={it.spec.name: it.spec.labels.get(STACK, "") for it in services if holdings.local_images(view, it)},
+    )
+
+
+def _is_copy(view: Reader, place: str) -> bool:
+    """The state backups may have a repository of their own, and a user may name that one."""
+    state = view.get(BackupState, STATE)
+    return offsite.setting(view) is not None and (state is None or state.plan.repository != place)
+
+
+def _subnets(network: Network) -> list[str]:
+    configs = network.ipam_options.configs if network.ipam_options is not None else ()
+    return [config.subnet for config in configs if config.subnet]
+
+
+def _host(node: Node) -> SavedHost:
+    manager = node.manager_status.addr if node.manager_status is not None else ""
+    hostname, address = node.description.hostname, node.status.addr
+    return SavedHost(id=node.id, hostname=hostname, address=address, manager=manager, router=is_router(node))
+
+
+def _names(view: Reader, services: Iterable[Service]) -> Iterable[SavedName]:
+    routings = filter(None, (routing(service.spec.labels) for service in services))
+    for name in sorted({name for wanted in routings for name in wanted.hosts}):
+        certificate = view.get(Certificate, name) or Certificate()
+        leaf, end, _rest = certificate.chain.partition(ssl.PEM_FOOTER)
+        own = "" if certificate.issued_by == "secret" else leaf + end
+        yield SavedName(name=name, certificate=own, not_after=certificate.not_after // SECOND)
+
+
+def _unmanaged(view: Reader, service: Service) -> list[str]:
+    """On new hosts, the service would start without these."""
+    if service.spec.labels.get(LABEL) == LOCAL:
+        return []
+    tasks = [task for task in view.find(Task, service_id=service.id) if is_live(task)]
+    volumes = {name for task in tasks for name in mounts_of(task) if records.by_name(view, name) is None}
+    folders = {path for task in tasks for path in host_folders(task) if _writes(task, path)}
+    return [*(f"volume {name}" for name in sorted(volumes)), *(f"folder {path}" for path in sorted(folders))]
+
+
+def _writes(task: Task, path: str) -> bool:
+    mounts = task.spec.container_spec.mounts if task.spec.container_spec is not None else ()
+    return any(not mount.read_only and mount.source.rstrip("/") == path for mount in mounts)
+
+
+async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:
+    turns = asyncio.Semaphore(_AT_ONCE)
+
+    async def listed(volume: Volume) -> SavedVolume:
+        found = SavedVolume(name=volume.name, node_id=volume.node_id)
+        if (state := view.get(BackupState, volume.id)) is None:
+            return replace(found, problem="it has no backups")
+        if state.plan.repository == CLUSTER and not offsite.applies(view, state):
+            return replace(found, problem="only the lost hosts had its backups, because there was no off-site copy")
+        try:
+            async with turns:
+                snapshots = await _snapshots(view, state, volume.name, place, keys)
+        except (BackupError, ValueError) as error:
+            return replace(found, problem=str(error))
+        newest = jobs.newest(replace(state, snapshots=snapshots))
+        return replace(found, snapshot=newest, problem="" if newest else "its repository has no backup of its data")
+
+    owned = [it for it in view.all(Volume) if it.node_id and it.state is not VolumeState.REMOVING]
+    return list(await asyncio.gather(*map(listed, sorted(owned, key=lambda it: it.name))))
+
+
+async def _snapshots(view: Reader, state: BackupState, name: str, place: str, keys: bytes) -> list[Snapshot]:
+    access = backup_plans.access(view, state.plan, name)
+    if state.plan.repository == CLUSTER:
+        given = replace(access, repository=f"{place}/{name}", keys=keys)
+        access = given if _is_copy(view, place) else offsite.order(view, state, name).access
+    with tempfile.TemporaryDirectory() as scratch, repository.opened(access, Path(scratch)) as opened:
+        return await Restic(opened).snapshots()

@@ -1,0 +1,79 @@
+"""All hosts of the tutorial's cluster are lost, and `swarm restore` brings it back from a real S3 server.
+
+One new server has an old name and address, and the other has neither. The user's machine has no restic, and it still
+remembers the lost cluster. The tests are the steps of one story.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.disasters import VOLUME, NotesCluster, notes_cluster
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(3000)]
+
+OLD, NEW = ("host1", "host2"), ("host2", "host3")
+
+
+@pytest.fixture(scope="module")
+def notes() -> Iterator[NotesCluster]:
+    with notes_cluster(len(OLD)) as notes:
+        yield notes
+
+
+@pytest.fixture(scope="module")
+def repository(notes: NotesCluster) -> str:
+    notes.lab.host("host1").docker("node update --label-add disk=fast host1")
+    repository = notes.keep_offsite()
+    # The volume's last backup is newer than the state's, as on any night.
+    notes.back_up()
+    notes.write()
+    newest = notes.run(f"swarm volume backups {VOLUME} --json").json["Snapshots"][0]["Time"]
+    eventually(lambda: copies(notes)[VOLUME]["Last"]["Time"] == newest, 300, every=1)
+    notes.renew("host3")
+    return repository
+
+
+def copies(notes: NotesCluster) -> dict[str, dict]:
+    return {copy["Volume"]: copy for copy in notes.run("swarm offsite status --json").json["Copies"]}
+
+
+def restore(notes: NotesCluster, repository: str, *names: str) -> str:
+    return f"swarm restore {repository} {notes.servers(*names)} --keys-file s3.keys --password-file cluster.key --yes"
+
+
+def test_it_refuses_while_the_original_runs(notes: NotesCluster, repository: str) -> None:
+    refused = notes.run(restore(notes, repository, "host3"), code=1).err
+    assert "its manager host1 answers" in refused and "--trial" in refused
+    assert notes.lab.host("host3").docker("info --format {{.Swarm.LocalNodeState}}").out == "inactive"
+    assert [cluster["name"] for cluster in notes.run("swarm cluster ls --json").json] == ["default"]
+
+
+def test_one_command_brings_the_last_backup_back(notes: NotesCluster, repository: str) -> None:
+    notes.lose(*OLD)
+    notes.renew("host2")
+    said = notes.run(restore(notes, repository, *NEW)).out
+    assert f"Volume {VOLUME} gets backup" in said and "Project notes needs `swarm deploy`" in said
+    assert f"Point notes.test to {notes.lab.host('host2').address}, {notes.lab.host('host3').address}" in said
+    notes.run("swarm deploy")
+    notes.check(*NEW)
+    assert "fast" in [node["labels"].get("disk") for node in notes.run("swarm host ls --json").json]
+
+
+def test_the_backups_are_on_again(notes: NotesCluster, repository: str) -> None:
+    restored_at = min(
+        notes.living().docker("node inspect --format '{{json .CreatedAt}}'" + f" {it}").json for it in NEW
+    )
+
+    def are_new() -> bool:
+        return all(copy["State"] == "ok" and copy["Last"]["Time"] > restored_at for copy in copies(notes).values())
+
+    eventually(are_new, 300, every=1)
+
+
+def test_it_refuses_servers_of_a_living_cluster(notes: NotesCluster, repository: str) -> None:
+    assert "these servers are in a cluster" in notes.run(restore(notes, repository, *NEW), code=1).err
+    notes.check(*NEW)

@@ -31,6 +31,7 @@ ROWS = (
     ("A/*proof* A/cli/verify.py", "real_proofs"),
     ("A/*backup*", "backups backup_host cluster_backups cluster_repository damage restic"),
     ("A/*offsite* A/*backups/* P/*offsite*", "offsite_copy"),
+    ("A/manager/backups/* A/cli/recover.py", "search_hosts"),
     ("A/cli/* A/manager/explain.py A/model/extensions.py", "beyond"),
     ("A/dataplane/* A/network/* A/netlink.py A/model/rows.py", "network_* wire conntrack firewall data_path_guard"),
     ("A/dataplane/* A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),

@@ -1,31 +1,24 @@
-"""A recovery asks every place that could have a backup, and takes the newest. The hosts run the oldest restic."""
+"""A recovery asks every place that could have a backup, and takes the newest. The tests play the hosts."""
 
 import asyncio
 import io
 import json
-import os
-import shutil
 
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
-from swarm_agent.backups.errors import BackupError
 from swarm_agent.cli import backup_jobs
 from swarm_agent.cli.client import CommandError
 from swarm_agent.cli.main import build_parser, console_for, execute
 from swarm_agent.manager.control import levels
-from swarm_agent.model.backups import BackupState
-from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.objects import Node
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from tests.unit.api.kit import Manager
 from tests.unit.backups.bench import HOUR, V1
-from tests.unit.backups.test_cluster_repository import cluster  # noqa: F401
-
-with_restic = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture(autouse=True)
@@ -33,18 +26,6 @@ async def level(bench, monkeypatch):
     monkeypatch.setattr(backup_jobs, "POLL", 0.01)
     await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.store.update(lambda tx: tx.delete(Volume, "wal"))
-
-
-async def label(bench, **backup):
-    [service] = bench.store.view().all(Service)
-    labels = service.spec.labels | {f"swarm.backup.{key}": text for key, text in backup.items()}
-    await bench.change(Service, service.id, spec=replace(service.spec, labels=labels))
-
-
-async def put_back(bench, state):
-    """As a restore of the cluster's state does."""
-    await bench.store.update(lambda tx: tx.update(replace(state, version=tx.get(BackupState, "db").version)))
-    bench.new_leader()
 
 
 async def report(bench, host, *volumes):
@@ -93,91 +74,6 @@ async def arrive(bench):
     await bench.store.update(lambda tx: tx.get(HostVolumes, volume.node_id) and tx.delete(HostVolumes, volume.node_id))
     await report(bench, volume.node_id, found)
     await bench.change(Volume, "db", state=VolumeState.READY)
-
-
-def restored_text(cluster):  # noqa: F811
-    volume = cluster.bench.volume()
-    return (cluster.hosts[volume.node_id].home / "backups" / volume.copy_id / "data/file").read_text()
-
-
-# --- with restic -----------------------------------------------------------------------------------------------------
-
-
-@with_restic
-async def test_an_unreported_copy_on_any_host_beats_an_older_reported_one(cluster, bench):  # noqa: F811
-    await cluster.back_up("old")
-    owner, keeper, _ = cluster.roles()
-    saved = bench.state()
-    shutil.copytree(keeper.repository, cluster.folder / "old")
-    await cluster.back_up("new")
-    await owner.lose()
-    for number in range(4, 9):
-        last = await cluster.add(f"host{number}")
-    await cluster.settle(0)
-    last.repository.parent.mkdir(exist_ok=True)
-    keeper.repository.rename(last.repository)  # neither host has looked since
-    (cluster.folder / "old").rename(keeper.repository)
-    await put_back(bench, saved)
-
-    said, error = await swarmctl(bench, f"recover host1 --node {keeper.name} --yes", cluster.until)
-    assert (error, restored_text(cluster)) == ("", "new")
-    assert "in the hosts' copies" in said
-
-
-@with_restic
-async def test_a_former_repository_serves_until_the_new_one_has_a_backup(cluster, bench):  # noqa: F811
-    first = await cluster.back_up("in the cluster")
-    await label(bench, repository=str(cluster.folder / "shared"))
-    await cluster.hosts["host1"].lose()
-
-    said, error = await swarmctl(bench, "recover host1 --yes", cluster.until)
-    assert (error, restored_text(cluster)) == ("", "in the cluster"), said
-    await cluster.until(lambda: not bench.state().last.repository)  # no schedule asks for this backup
-    assert bench.state().last.number > first.number and bench.health().state == "ok"
-
-
-@with_restic
-async def test_a_silent_host_is_named_instead_of_advice_to_start_empty(cluster, bench):  # noqa: F811
-    saved = bench.state()
-    await cluster.back_up()
-    owner, keeper, third = cluster.roles()
-    await owner.lose()
-    await keeper.stop()
-    await put_back(bench, saved)
-    line = f"recover host1 --node {third.name} --yes"
-
-    said, error = await swarmctl(bench, f"{line} --empty", cluster.until)
-    assert f"from {keeper.name}" in said and "docs/guide/disasters.md" in error and bench.volume().generation == 1
-    await keeper.lose()
-    said, error = await swarmctl(bench, line, cluster.until)
-    assert said.index("the hosts' copies") < said.index(f"{keeper.name} is down") < said.index("As a last resort")
-    await keeper.start()
-    assert (await swarmctl(bench, line, cluster.until))[1] == ""
-    assert restored_text(cluster) == "rows"
-
-
-@with_restic
-async def test_no_new_backup_expires_the_one_that_was_recovered(cluster, bench):  # noqa: F811
-    await label(bench, keep="1")
-    source = await cluster.back_up("one")
-    await cluster.hosts["host1"].lose()
-    await swarmctl(bench, "recover host1 --yes", cluster.until)
-    await cluster.back_up("two")
-    last = await cluster.back_up("three")
-    assert bench.state().snapshots == [last, source]
-
-
-@with_restic
-async def test_a_host_without_the_data_begins_no_repository(cluster, bench):  # noqa: F811
-    async def vanished(*_):
-        raise BackupError("the data has vanished")
-
-    cluster.hosts["host1"].data_of = vanished
-    assert "vanished" in (await cluster.job("backups")).error
-    assert cluster.holders() == set()
-
-
-# --- the leader's choice; the tests play the hosts -------------------------------------------------------------------
 
 
 async def search(bench, answers):

@@ -14,7 +14,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import places
+from . import offsite, places
 
 
 def current(view: Reader, state: BackupState, volume: Volume) -> BackupSearch | None:
@@ -31,15 +31,16 @@ def readable(view: Reader, state: BackupState, volume: Volume, node_id: str = ""
     nodes = [it for it in view.all(Node) if not node_is_lost(it) and node_id in ("", it.id)]
     if (search := current(view, state, volume)) is None:
         hosts = {None, "", *(it.description.hostname for it in nodes)}
-        return [it for it in state.snapshots if it.hostname in hosts]
+        return [it for it in state.snapshots if it.hostname in hosts] + offsite.snapshots(view, state)
     ids = {it.id for it in nodes}
     return [it for place in search.places if not place.is_folder or place.node_id in ids for it in place.snapshots]
 
 
 def unlisted(view: Reader, state: BackupState, volume: Volume) -> list[Snapshot]:
-    """What the search has found in other repositories than the volume's own."""
+    """The backups that are only off the site, or that a search has found in a former repository."""
     jobs = {it.job for it in state.snapshots}
-    return newest_first({it.id: it for it in readable(view, state, volume) if it.job not in jobs}.values())
+    found = (*readable(view, state, volume), *offsite.snapshots(view, state))
+    return newest_first({it.job: it for it in found if it.job not in jobs}.values())
 
 
 def newest(state: BackupState, volume: Volume, snapshots: Iterable[Snapshot]) -> Snapshot | None:

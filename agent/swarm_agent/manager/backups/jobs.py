@@ -145,15 +145,15 @@ def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Sta
     return Started(job=job.id, volumes=[volume.name], hostname=host)
 
 
-def start_offsite_listing(tx: Tx, volume: Volume, rng: random.Random) -> Started:
-    """Let a manager read the volume's off-site repository. Raises Conflict."""
+def start_offsite_listing(tx: Tx, volume: Volume, rng: random.Random, former: str = "") -> Started:
+    """Let a manager read the off-site copy of the volume's repository, or of a `former` one. Raises Conflict."""
     state, managers = state_of(tx, volume), offsite.managers(tx)
-    if not offsite.applies(tx, state):
+    if not offsite.applies(tx, replace(state, plan=places.plan_of(state, former))):
         raise Conflict(f"the backups of volume {volume.name} have no off-site copy; see swarmctl offsite status")
     if not managers:
         raise Conflict("all managers are down")
     job = Job(id=new_id(rng), action=JobAction.LIST, node_id=managers[0].id, started_at=tx.now, offsite=True)
-    begin(tx, volume, replace(job, may_create=not offsite.copy_of(state).held))
+    begin(tx, volume, replace(job, may_create=not offsite.copy_of(state).held, repository=former))
     return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, job.node_id))
 
 

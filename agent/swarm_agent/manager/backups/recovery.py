@@ -120,12 +120,13 @@ def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]
         found += findings.unanswered(search)
     is_behind = findings.is_older_than_last(state, _newest(view, volume))
     if state.last is not None and is_behind:
-        when = f"{state.last.time[:19]}Z"
-        found.append(
-            f"its last backup, of {when}, is only on the disk of {state.last.hostname}"
-            if state.last.hostname
-            else f"the repository lacks the last backup, of {when}; another host may see other content"
-        )
+        when, disk = f"{state.last.time[:19]}Z", state.last.hostname
+        if disk:
+            found.append(f"its last backup, of {when}, is only on the disk of {disk}")
+        elif search is not None:
+            found.append(f"its last backup, of {when}, was not found")
+        else:
+            found.append(f"the repository lacks the last backup, of {when}; another host may see other content")
     repositories = [state.plan.repository, *(it.plan.repository for it in state.former)]
     if (snapshot is None or is_behind) and any(it == CLUSTER or it.startswith("/") for it in repositories):
         down = sorted(it.description.hostname for it in view.all(Node) if node_is_lost(it) and it.id != volume.node_id)

@@ -23,7 +23,7 @@ from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import findings, jobs, keepers, places, recovery
+from . import findings, jobs, keepers, offsite, places, recovery
 
 MIN_PREFIX = 4  # characters of a backup's id
 
@@ -95,7 +95,7 @@ def reader(view: Reader, volume: Volume, term: str) -> Node:
 
 def _chosen(view: Reader, volume: Volume, state: BackupState, request: VolumeRestoreRequest) -> Snapshot:
     hint, term = f"see swarmctl volume backups {volume.name}", request.snapshot
-    listed = list(state.snapshots)
+    listed = [*state.snapshots, *offsite.snapshots(view, state)]
     searched = []
     if findings.current(view, state, volume) is not None:  # those of the chosen node first, so that it can read them
         node_id = recovery.ready_node(view, request.node).id if request.node else ""

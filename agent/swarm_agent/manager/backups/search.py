@@ -34,7 +34,7 @@ from swarm_agent.model.volumes import Volume
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import findings, jobs
+from . import findings, jobs, offsite
 
 
 def is_needed(view: Reader, volume: Volume) -> bool:
@@ -66,9 +66,12 @@ def start(tx: Tx, volume: Volume, reader: Node, rng: random.Random) -> Started:
 def _places(view: Reader, state: BackupState, reader: Node) -> Iterator[SearchPlace]:
     """The nearest first, because of two equal backups the first is restored."""
     others = sorted((it for it in view.all(Node) if it.id != reader.id and not node_is_lost(it)), key=lambda it: it.id)
-    for plan in (state.plan, *(it.plan for it in state.former)):
+    plans = [state.plan, *(it.plan for it in state.former)]
+    for plan in plans:
         for node in (reader, *others) if plan.repository.startswith("/") else (reader,):
             yield SearchPlace(repository=plan.repository, node_id=node.id, hostname=records.hostname(view, node.id))
+    if offsite.setting(view) is not None and any(plan.repository == CLUSTER for plan in plans):
+        yield SearchPlace(repository=CLUSTER, offsite=True)
 
 
 def proceed(tx: Tx, volume: Volume, rng: random.Random) -> None:
@@ -98,6 +101,9 @@ def proceed(tx: Tx, volume: Volume, rng: random.Random) -> None:
 
 def _ask(tx: Tx, state: BackupState, volume: Volume, place: SearchPlace, rng: random.Random) -> str:
     """Start the listing of one place. Returns its job's id. Raises Conflict."""
+    former = "" if place.repository == state.plan.repository else place.repository
+    if place.offsite:
+        return jobs.start_offsite_listing(tx, volume, rng, former).job
     if jobs.is_lost(tx, place.node_id):
         raise Conflict(f"{place.hostname} is down")
     job = Job(
@@ -106,7 +112,7 @@ def _ask(tx: Tx, state: BackupState, volume: Volume, place: SearchPlace, rng: ra
         node_id=place.node_id,
         started_at=tx.now,
         may_create=_may_be_absent(state, place),
-        repository="" if place.repository == state.plan.repository else place.repository,
+        repository=former,
     )
     jobs.begin(tx, volume, job)
     return job.id
@@ -135,7 +141,8 @@ def answered(state: BackupState, volume: Volume, job: Job, listed: list[Snapshot
     search = search.answered(replace(place, snapshots=found, error=result.copy_error))
     # The repository was begun again after the state was saved, so the host has passed over the other copies.
     is_another = state.plan.repository == place.repository == CLUSTER and state.identity not in ("", result.identity)
-    if listed and is_another and sum(it.repository == CLUSTER for it in search.places) == 1:
+    is_first = sum(it.repository == CLUSTER and not it.offsite for it in search.places) == 1
+    if listed and is_another and is_first and not place.offsite:
         search = replace(search, places=[*search.places, place])
     return replace(state, search=search)
 

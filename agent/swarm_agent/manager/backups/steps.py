@@ -108,7 +108,7 @@ def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
     try:
         plans.access(tx, places.plan_of(state, job.repository), volume.name)
         if job.offsite:
-            offsite.order(tx, state, volume.name)
+            offsite.order(tx, places.as_read_by(state, job), volume.name)
     except ValueError as error:
         return str(error)
     return _gone(tx, job, tx.now)

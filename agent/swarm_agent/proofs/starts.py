@@ -166,7 +166,7 @@ class ServiceStarts:
         return found
 
     def _without_secrets(self, output: str, spec: ContainerSpec) -> str:
-        """Everybody who may read the cluster's state sees the output."""
+        """The store keeps the output, and commands print it."""
         variables = (entry.partition("=") for entry in spec.env)
         hidden = [value for name, _, value in variables if _CONFIDENTIAL.search(name)]
         for secret in self.trial.secrets:

@@ -3,13 +3,13 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Moves, adopts, recovers, releases or removes a managed volume."""
+"""Moves, adopts, recovers, verifies, releases or removes a managed volume."""
 
 from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_volume
-short_description: Move, adopt, recover, release or remove a managed volume
+short_description: Move, adopt, recover, verify, release or remove a managed volume
 description:
   - Declares which node has a managed volume. It runs on a manager.
   - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first, or set
@@ -35,14 +35,18 @@ options:
       - V(recovered), from 0.7.0 on, restores the newest backup if the owner is down or was removed, or if the data has
         vanished from it. Switch a lost owner off first. The cluster asks every place that could have a backup, also in
         check mode. If a running host has the data itself, that is adopted instead. Any other volume stays as it is.
+      - V(verified), from 0.7.0 on, proves the newest backup on each run. A host restores it into a scratch folder and
+        starts the service on it without a network. The module fails if the proof fails or is postponed, and reports a
+        change only if it has replaced a damaged file. Check mode runs no proof.
     type: str
-    choices: [present, recovered, released, absent]
+    choices: [present, recovered, verified, released, absent]
     default: present
   node:
     description:
       - Hostname or ID of the node that should own the volume. If omitted, the volume stays where it is.
       - With O(state=recovered), the new owner of a lost volume. If omitted, the leader chooses one that can read the
         newest backup.
+      - With O(state=verified), the host for the proof.
     type: str
   empty:
     description:
@@ -95,6 +99,11 @@ EXAMPLES = r"""
     name: shop_data
     state: recovered
 
+- name: Prove that the newest backup works
+  swarm.cluster.swarm_volume:
+    name: shop_data
+    state: verified
+
 - name: Delete a volume with its data
   swarm.cluster.swarm_volume:
     name: trial_data
@@ -136,6 +145,14 @@ recovery:
       description: One sentence for each service whose image is lost. The module then does not wait for the tasks.
       type: list
       elements: str
+proof:
+  description:
+    - What the proof has shown. Empty in check mode and without O(wait).
+    - Its C(result) is V(checked), V(healthy), V(started), V(restored) or V(read). C(reason) says why it shows no more.
+  type: dict
+  returned: success with O(state=verified)
+  version_added: 0.7.0
+  sample: {result: healthy, reason: "", backup: 4f1c9a07, node: host3, restore_seconds: 1.4}
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -147,7 +164,7 @@ actions:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import volume_recovery, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import volume_proof, volume_recovery, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
@@ -162,6 +179,7 @@ class ManagedVolume(Declaration):
         self.name = module.params["name"]
         self.path = f"{volumes.PATH}/{self.name}"
         self.recovery: Json = {}
+        self.proof: Json = {}
 
     def find(self) -> Json | None:
         """The volume with exactly this name. In check mode, the cluster may not exist yet."""
@@ -217,6 +235,14 @@ class ManagedVolume(Declaration):
         if not self.check:
             recovery.carry_out(entry)
 
+    def verified(self) -> None:
+        """Prove the newest backup."""
+        self.guard_cluster(self.params["cluster_id"])
+        if self.check and self.find() is None:
+            self.warnings.append(f"volume {self.name} does not exist yet, so nothing was checked")
+            return
+        self.proof = volume_proof.prove(self, self._existing()["Name"], self.params["node"] or "")
+
     def released(self) -> None:
         """End the management."""
         self._remove("released", "releasing", keep_data=1)
@@ -229,7 +255,8 @@ class ManagedVolume(Declaration):
         """Return the volume's final state."""
         volume = self.find()
         recovery = {"recovery": self.recovery} if self.params["state"] == "recovered" else {}
-        return {"volume": volumes.summary(self.client, volume) if volume else {}, **recovery}
+        proof = {"proof": self.proof} if self.params["state"] == "verified" else {}
+        return {"volume": volumes.summary(self.client, volume) if volume else {}, **recovery, **proof}
 
     def _node(self) -> Json | None:
         name = self.params["node"]
@@ -315,7 +342,11 @@ def main() -> None:
         argument_spec={
             **CONNECTION_SPEC,
             "name": {"type": "str", "required": True},
-            "state": {"type": "str", "choices": ["present", "recovered", "released", "absent"], "default": "present"},
+            "state": {
+                "type": "str",
+                "choices": ["present", "recovered", "verified", "released", "absent"],
+                "default": "present",
+            },
             "node": {"type": "str"},
             "adopt": {"type": "bool", "default": False},
             "empty": {"type": "bool", "default": False},
@@ -331,6 +362,8 @@ def main() -> None:
         module.fail_json(msg="empty needs state: recovered")
     if module.params["adopt"] and is_recovery:
         module.fail_json(msg="adopt has no effect with state: recovered, which adopts intact data by itself")
+    if module.params["adopt"] and module.params["state"] == "verified":
+        module.fail_json(msg="adopt has no effect with state: verified")
     volume = ManagedVolume(module)
     run_and_exit(module, volume, getattr(volume, module.params["state"]))
 

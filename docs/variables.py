@@ -27,7 +27,7 @@ GROUPS = {
     "Agents": "agent unlock",
     "HTTPS": "router",
     "Certificates": "certificates",
-    "Membership": "cluster firewall preflight",
+    "Membership": "cluster firewall preflight offsite",
     "`drain.yml`, `remove_node.yml`, `replace_node.yml`": "node availability drain replacement abandon drop",
     "`reboot.yml`": "reboot",
     "`upgrade.yml`": "upgrade",

@@ -31,6 +31,7 @@ all:
     # swarm_cluster_node_labels: {}
     # swarm_cluster_node_availability: ""
     # swarm_cluster_settings: {}
+    # swarm_offsite: {}
     # swarm_cluster_address_pools: []
     # swarm_cluster_subnet_size: 24
     # swarm_cluster_encryption: "auto"

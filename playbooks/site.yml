@@ -55,3 +55,15 @@
   vars:
     form_hosts: managers:workers
   tags: [cluster]
+
+- name: Keep a copy of the backups off the site
+  hosts: managers
+  become: true
+  become_method: "{{ lookup('swarm.cluster.become_method') }}"
+  gather_facts: false
+  tasks:
+    - name: Keep a copy of the backups off the site
+      ansible.builtin.import_role:
+        name: cluster
+        tasks_from: offsite
+  tags: [cluster, offsite]

@@ -15,6 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support import s3
 from tests.support.clusterkit import nodes, outside, running, with_agents
 from tests.support.labkit import ROOT, Lab, run
 from tests.support.routers import routers
@@ -147,6 +148,14 @@ def add_state_backup(manager):
         manager.exec(f"{state} set --repository cluster --password state-password", timeout=240)
 
 
+def add_offsite_copy(manager, stack):
+    """A copy on an S3 server that runs until `stack` closes. Releases before 0.7 lack the command."""
+    offsite = f"{program('swarm_agent.cli.main')} offsite"
+    if manager.exec(f"{offsite} --help", check=False).code == 0:
+        url = stack.enter_context(s3.server(manager))
+        manager.exec(f"{offsite} set s3:{url}/offsite --keys-file -", stdin=s3.KEYS, timeout=240)
+
+
 def api(host, path):
     return run(["curl", "-sf", "--unix-socket", str(host.socket()), f"http://agent/v1.41/{path}"]).json
 
@@ -173,6 +182,7 @@ def record(commit, lab):
         add_history(manager)
         add_receiver(manager)
         add_state_backup(manager)
+        add_offsite_copy(manager, stack)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)
         (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())

@@ -64,7 +64,7 @@ async def declare(context: Context) -> Response:
             raise Conflict("the state backups have changed meanwhile; try again")
         if tx.get(BackupState, STATE) is None:
             _turn_on_state_backups(tx, password)
-        offsite.declare(tx, repository, request.keys)
+        offsite.declare(tx, repository, request.keys, _RANDOM)
 
     if not request.dry_run:
         await context.store.update(store)

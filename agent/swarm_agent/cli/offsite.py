@@ -159,7 +159,9 @@ def _read(agent: Agent) -> Json:
 def _finish(agent: Agent, console: Console) -> None:
     found = _wait(agent, console)
     _show(console, found)
-    if any(it["State"] == "ok" for it in found["Copies"]):
+    if behind := [_name(it) for it in found["Copies"] if it["State"] == "copying"]:
+        raise CommandError(f"the off-site copy still lacks {', '.join(behind)}; see swarmctl offsite status")
+    if not found["Paused"]:
         console.print("The off-site copy is in step.")
 
 

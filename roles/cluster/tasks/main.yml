@@ -6,3 +6,6 @@
 - name: Join the cluster and configure the nodes
   ansible.builtin.import_role:
     name: node
+
+- name: Keep a copy of the backups off the site
+  ansible.builtin.import_tasks: offsite.yml

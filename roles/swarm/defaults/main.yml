@@ -57,6 +57,7 @@ swarm_cluster_node_availability: >-
 swarm_cluster_settings: >-
   {{ cluster_settings if q("ansible.builtin.varnames", "^cluster_settings$")
      else {} }}
+swarm_offsite: {}
 swarm_cluster_address_pools: >-
   {{ cluster_address_pools if q("ansible.builtin.varnames", "^cluster_address_pools$")
      else [] }}

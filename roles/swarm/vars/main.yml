@@ -195,6 +195,13 @@ swarm_variables:
       host_addresses: swarm_cluster_data_path_address
       unlock_key: swarm_unlock_key
     default: {}
+  swarm_offsite:
+    description: >-
+      The off-site copy of the backups, as parameters of M(swarm.cluster.swarm_offsite): C(repository), C(keys) and
+      C(password). Keep the last two in a vault. C({state: absent}) turns the copy off, and empty leaves it as it is.
+    type: dict
+    allowed_keys: [keys, password, repository, state, wait_timeout]
+    default: {}
   swarm_cluster_address_pools:
     old_name: cluster_address_pools
     description: Pools for the subnets of overlay networks, used when the cluster is created. Empty means C(10.0.0.0/8).

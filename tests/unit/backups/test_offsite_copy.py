@@ -137,7 +137,7 @@ async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bu
     assert await plain_restic(f"{address}/db", "dump", "latest", "/data/file") == b"two"
     await plain_restic(f"{address}/db", "check", "--read-data")
     arguments = [address], site.password(), s3.KEYS.encode(), "", tmp_path / "state"
-    fetched, _ = await asyncio.to_thread(state_files.fetch, *arguments)
+    fetched, *_ = await asyncio.to_thread(state_files.fetch, *arguments)
     assert fetched.origin == bench.state(STATE).last.origin
 
 

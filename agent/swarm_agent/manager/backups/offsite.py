@@ -85,12 +85,13 @@ def state_password(view: Reader, given: str) -> bytes:
     return known
 
 
-def declare(tx: Tx, repository: str, keys: str) -> None:
+def declare(tx: Tx, repository: str, keys: str, rng: random.Random) -> None:
     """Set the repository and its keys. State backups must be on."""
     known = tx.get(Offsite, OFFSITE) or tx.create(Offsite(id=OFFSITE, writers=[tx.all(Cluster)[0].id]))
     if known.repository != repository:
         _forget_copies(tx)
-        known = replace(known, claimed_at=known.claimed_at if known.paused else tx.now)
+        stays_paused = known.paused and bool(known.repository)  # a restore may know its repository by a new address
+        known = known if stays_paused else _claimed(tx, known, rng)
     tx.update(replace(known, repository=repository, secret=keys, round=known.round + 1))
 
 

@@ -100,7 +100,9 @@ def _verdict(view: Reader, setting: Offsite, state: BackupState, now: int) -> tu
         return "waiting", ""
     if copy.checked_at and now > parse_rfc3339(copy.checked_at) + UNCHECKED:
         return "late", f"no manager has checked it since {copy.checked_at[:16]}Z"
-    return "ok" if newest(view, state.id) is not None else "copying", ""
+    if state.id != STATE and not _is_described(view, state):
+        return "copying", ""
+    return "ok" if newest(view, state.id) is not None else "waiting", ""
 
 
 def _is_busy(view: Reader, setting: Offsite, state: BackupState) -> bool:

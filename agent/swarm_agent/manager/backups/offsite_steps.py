@@ -122,7 +122,7 @@ def _manages(view: Reader, job: Job) -> bool:
 
 def _is_read(state: BackupState) -> bool:
     """A restore takes no lock, so nothing may be pruned meanwhile."""
-    return state.job is not None and state.job.offsite and state.job.action is JobAction.RESTORE
+    return state.job is not None and state.job.action is JobAction.RESTORE
 
 
 def can_open(view: Reader, state: BackupState, volume: Volume) -> bool:
@@ -154,11 +154,11 @@ def _has_passed(since: str, seconds: float, now: str) -> bool:
 
 def _is_due(view: Reader, setting: Offsite, state: BackupState, volume: Volume, now: str) -> bool:
     copy = copy_of(state)
-    if copy.job is not None or state.job is not None or state.last is None or not can_open(view, state, volume):
+    if copy.job is not None or _is_read(state) or state.last is None or not can_open(view, state, volume):
         return False
     if state.id == STATE:
-        is_coming = "" < state.retry_at <= now  # a state backup
-        if is_coming:
+        is_backed_up_next = state.job is not None or "" < state.retry_at <= now
+        if is_backed_up_next:
             return False
     elif not _has_turn(view, setting):
         return False

@@ -16,6 +16,7 @@ action_groups:
     - swarm_network_info
     - swarm_node
     - swarm_node_info
+    - swarm_offsite
     - swarm_problem_info
     - swarm_quorum
     - swarm_ready

@@ -1,0 +1,113 @@
+#!/usr/bin/python
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+
+"""Sets the cluster's off-site copy."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_offsite
+short_description: Keep a copy of the backups on S3 or SFTP
+description:
+  - The cluster copies its state backups and all backups in the repository C(cluster) to O(repository), as plain restic.
+    The module runs on a manager.
+  - It tests a new repository or new keys before it stores them, and waits for the first copy. Check mode only reads.
+  - It warns of each volume that the copy does not cover. If it changes nothing, a late or failed copy is a warning too.
+  - Keep O(repository), O(keys) and O(password) outside the cluster. They bring everything back.
+version_added: 0.7.0
+author:
+  - swarm.cluster contributors (@swarm-cluster)
+extends_documentation_fragment:
+  - swarm.cluster.attributes
+  - swarm.cluster.connection
+options:
+  state:
+    description:
+      - V(absent) ends the copies. The repository keeps what it has, and state backups stay on.
+    type: str
+    choices: [present, absent]
+    default: present
+  repository:
+    description:
+      - C(s3:https://HOST/BUCKET[/PATH]) or C(sftp://USER@HOST[:PORT]/PATH). Required if O(state=present).
+    type: str
+  keys:
+    description:
+      - For S3, the lines C(AWS_ACCESS_KEY_ID=...) and C(AWS_SECRET_ACCESS_KEY=...). For SFTP, a private key and the
+        server's lines from C(ssh-keyscan). Required if O(state=present).
+    type: str
+  password:
+    description:
+      - The password of the state backups. If they are off, it is required, and turns them on.
+      - If they are on, the module fails unless it is theirs.
+    type: str
+  resume:
+    description:
+      - Whether a restored cluster may write to the repository. The cluster that it came from must be gone.
+      - The module then fails unless the copy is in step.
+    type: bool
+    default: false
+  wait_timeout:
+    description:
+      - Seconds to wait for the first copy. It goes on after a timeout.
+    type: int
+    default: 3600
+"""
+
+EXAMPLES = r"""
+- name: Keep a copy of the backups in a bucket
+  swarm.cluster.swarm_offsite:
+    repository: s3:https://s3.example.com/backups
+    keys: "{{ lookup('ansible.builtin.file', 'keys.env') }}"
+    password: "{{ lookup('ansible.builtin.password', 'state.key', length=43) }}"
+"""
+
+RETURN = r"""
+copies:
+  description:
+    - One entry for C(_state) and for each volume. C(State) is ok, waiting, copying, late, failed, paused or uncovered.
+      C(Last) is the newest backup off the site. C(Problem) and C(Reason) say what is wrong or missing.
+  type: list
+  elements: dict
+  returned: success
+  sample: [{Volume: cache, State: uncovered, Busy: false, Reason: it has no backups}]
+paused:
+  description: Whether the cluster was restored, and does not write to the repository yet.
+  type: bool
+  returned: success
+"""
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.offsite import OffsiteSetting, warnings_of
+
+
+def main() -> None:
+    module = AnsibleModule(
+        argument_spec={
+            **CONNECTION_SPEC,
+            "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
+            "repository": {"type": "str"},
+            "keys": {"type": "str", "no_log": True},
+            "password": {"type": "str", "no_log": True},
+            "resume": {"type": "bool", "default": False},
+            "wait_timeout": {"type": "int", "default": 3600},
+        },
+        required_if=[("state", "present", ("repository", "keys"))],
+        supports_check_mode=True,
+    )
+    params = module.params
+    setting = OffsiteSetting(Client(params["socket"], params["timeout"]), check_mode=module.check_mode)
+    try:
+        status = setting.apply(params)
+    except ClientError as error:
+        module.fail_json(changed=setting.changed, msg=error.reason)
+    for warning in warnings_of(status):
+        module.warn(warning)
+    module.exit_json(changed=setting.changed, copies=status["Copies"], paused=status["Paused"])
+
+
+if __name__ == "__main__":
+    main()

@@ -24,6 +24,17 @@
         key: "swarm_{{ 'answering' if manager_state.control_available | default(false) else 'silent' }}"
       changed_when: false
 
+    - name: Check that the managers have a quorum
+      ansible.builtin.assert:
+        that: >-
+          'swarm_answering' in groups or 'have a leader' not in manager_states | map(attribute='msg', default='') | join
+        fail_msg: >-
+          The swarm does not have a leader, because the managers have no quorum. Start the other managers. If they are gone
+          for good, run playbooks/recover.yml first. See docs/guide/disasters.md.
+        quiet: true
+      run_once: true
+      any_errors_fatal: true
+
     - name: Check that a manager answers
       ansible.builtin.assert:
         that: groups['swarm_answering'] | default([]) | length > 0

@@ -58,26 +58,26 @@ def init(
     # Only this run gets the choice. In the inventory, it would undo a later `swarm encryption on`.
     encrypts = encryption == "on" if encryption else None
     if router_address is not None:
-        _check_router_address(router_address, no_router, cluster)
+        check_router_address(router_address, no_router, cluster)
     with operate(cluster, output, "setting up the hosts") as operation:
         if exists:
-            servers = _same_servers(operation, typed, bool(managers), no_router)
+            servers = same_servers(operation, typed, bool(managers), no_router)
             if options.no_firewall:
-                _refuse_opening(operation, servers)
+                refuse_opening(operation, servers)
         else:
             text = inventory.new(cluster.name, not no_router, router_address, not options.no_firewall)
-            servers, _named = _enter(operation, text, typed)
+            servers, _named = enter(operation, text, typed)
         if inventory_only:
             output.line(f"Edit {cluster.inventory}, then run: swarm init --cluster {cluster.name}")
             return
         operation.log_in(servers)
         operation.refuse_downgrade(servers)
         nodes = operation.play("site", swarm_cluster_encryption=encrypts).nodes
-        _grant_access(operation, servers)
+        grant_access(operation, servers)
         operation.remember(servers)
         show_nodes(nodes, output)
         operation.warn_of_unlisted(nodes)
-        problems = _ask_routers(operation, servers)
+        problems = ask_routers(operation, servers)
     if problems:
         output.heading(f"The cluster {cluster.name} runs, but visitors may not reach its sites.")
     else:
@@ -99,22 +99,22 @@ def add(addresses: list[str], as_manager: bool, options: argparse.Namespace, out
     typed = [replace(parse(text), is_manager=as_manager) for text in addresses]
     with operate(chosen(options), output, f"adding {', '.join(map(str, typed))}") as operation:
         own = dict.fromkeys(inventory.FIREWALL_VARIABLES, False) if options.no_firewall else {}
-        servers, added = _enter(operation, operation.text(), typed, own)
+        servers, added = enter(operation, operation.text(), typed, own)
         if options.no_firewall:
-            _refuse_opening(operation, added)
+            refuse_opening(operation, added)
         operation.log_in(servers, may_be_down=True)
         operation.refuse_downgrade(servers)
         nodes = operation.play("add_nodes", add_unfinished=[server.name for server in added]).nodes
         joined = {node["hostname"] for node in nodes if node["state"] != "down"}
         if missing := [server.name for server in added if operation.reached[server.name].hostname not in joined]:
             raise ClientError(f"{', '.join(missing)} did not join; see `swarm status`, and run the same command again")
-        _grant_access(operation, added)
+        grant_access(operation, added)
         operation.remember(servers)
         show_nodes(nodes, output)
-        output.warn(_ask_routers(operation, added))
+        output.warn(ask_routers(operation, added))
 
 
-def _ask_routers(operation: Operation, servers: list[Server]) -> list[str]:
+def ask_routers(operation: Operation, servers: list[Server]) -> list[str]:
     """Return which routers this machine does not reach."""
     with operation.pulse.during("Ask the routers from this machine"):
         answers = routers.ask(servers)
@@ -122,7 +122,7 @@ def _ask_routers(operation: Operation, servers: list[Server]) -> list[str]:
     return answers.problems
 
 
-def _refuse_opening(operation: Operation, servers: list[Server]) -> None:
+def refuse_opening(operation: Operation, servers: list[Server]) -> None:
     """--no-firewall changes no entry that the inventory already has."""
     facts = operation.play("describe").facts
     if names := [server.name for server in servers if facts[server.name]["described"]["firewall"]]:
@@ -139,7 +139,8 @@ def _cluster_to_set_up(options: argparse.Namespace, has_servers: bool) -> Cluste
     return chosen(options) if cluster.managers and not has_servers else cluster
 
 
-def _check_router_address(address: str, no_router: bool, cluster: Cluster) -> None:
+def check_router_address(address: str, no_router: bool, cluster: Cluster) -> None:
+    """Raises ClientError if --router-address is wrong, or would have no effect."""
     try:
         router_vrrp.parse(address)
     except ValueError as error:
@@ -156,11 +157,11 @@ def _check_router_address(address: str, no_router: bool, cluster: Cluster) -> No
         )
 
 
-def _same_servers(operation: Operation, typed: list[Server], with_roles: bool, no_router: bool) -> list[Server]:
+def same_servers(operation: Operation, typed: list[Server], with_roles: bool, no_router: bool) -> list[Server]:
     """Return the inventory's hosts. Raises ClientError if the command line asks for something else."""
     name = operation.cluster.name
-    servers, asked, _draft = _describe(operation, typed)
-    found = [_known(server, servers) for server in asked]
+    servers, asked, _draft = describe(operation, typed)
+    found = [known_as(server, servers) for server in asked]
     if typed and set(found) != set(servers):
         raise ClientError(
             f"the cluster {name} already has other servers: {', '.join(map(str, servers))}\n"
@@ -175,7 +176,7 @@ def _same_servers(operation: Operation, typed: list[Server], with_roles: bool, n
     return servers
 
 
-def _describe(operation: Operation, typed: list[Server]) -> tuple[list[Server], list[Server], Path]:
+def describe(operation: Operation, typed: list[Server]) -> tuple[list[Server], list[Server], Path]:
     """Return the inventory's hosts, the typed ones with the variables of their groups, and an inventory of those."""
     drafts = {f"new-server-{number}": server for number, server in enumerate(typed, 1)}
     groups = {
@@ -189,22 +190,23 @@ def _describe(operation: Operation, typed: list[Server]) -> tuple[list[Server], 
     return list(servers.values()), asked, draft
 
 
-def _known(asked: Server, servers: list[Server]) -> Server | None:
+def known_as(asked: Server, servers: list[Server]) -> Server | None:
+    """The host of the inventory that a typed server stands for."""
     return next(filter(asked.means, servers), None)
 
 
-def _enter(
+def enter(
     operation: Operation, text: str, typed: list[Server], own: Mapping[str, bool] | None = None
 ) -> tuple[list[Server], list[Server]]:
     """Log in to the typed servers and write the new ones into the inventory, each with the variables `own`.
 
     Returns all hosts, and the typed ones.
     """
-    servers, asked, draft = _describe(operation, typed)
-    new = {server: given for server, given in zip(asked, typed, strict=True) if not _known(server, servers)}
+    servers, asked, draft = describe(operation, typed)
+    new = {server: given for server, given in zip(asked, typed, strict=True) if not known_as(server, servers)}
     named = []
     for server in asked:
-        if known := _known(server, servers):
+        if known := known_as(server, servers):
             if known.group != server.group:
                 raise ClientError(
                     f"{known.name} is already one of the {known.group}. To change its role, move it to the other "
@@ -212,7 +214,7 @@ def _enter(
                 )
             named.append(known)
     operation.log_in([*named, *new])
-    _refuse_members(operation, list(new), draft)
+    refuse_members(operation, list(new), draft)
     for server, given in new.items():
         login = operation.reached.pop(server.name)
         name = inventory_name(login.hostname)
@@ -246,7 +248,7 @@ def entry_of(given: Server, server: Server, login: Login) -> dict[str, str | int
     return {**replace(given, user=user).variables(), **hint}
 
 
-def _refuse_members(operation: Operation, new: list[Server], draft: Path) -> None:
+def refuse_members(operation: Operation, new: list[Server], draft: Path) -> None:
     """A new inventory would replace the roles and settings of a running cluster with the defaults."""
     if installed := [server for server in new if operation.reached[server.name].agent_socket]:
         facts = operation.play("membership", draft, chosen_hosts=[server.name for server in installed]).facts
@@ -258,7 +260,7 @@ def _refuse_members(operation: Operation, new: list[Server], draft: Path) -> Non
             )
 
 
-def _grant_access(operation: Operation, servers: list[Server]) -> None:
+def grant_access(operation: Operation, servers: list[Server]) -> None:
     """The other verbs let ssh forward the agent's socket, without sudo. So the user joins the socket's group."""
     logins = {server.name: operation.reached[server.name] for server in servers if server.is_manager}
     if users := {name: login.user for name, login in logins.items() if login.user != "root"}:

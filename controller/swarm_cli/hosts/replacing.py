@@ -65,13 +65,13 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
         operation.remember(sorted(staying, key=lambda server: server.name == new.name))
         report = operation.play("replace_node", swarm_replacement=new.name, replace_agreed=plan, **given)
         done = fact(report, "recovery_done")
-        joining._grant_access(operation, [new])
+        joining.grant_access(operation, [new])
         if leaving:
             strike(operation, leaving)
         marker.unlink()
 
         show_nodes(report.nodes, output)
-        output.warn(joining._ask_routers(operation, [new]))
+        output.warn(joining.ask_routers(operation, [new]))
     whom = f"{new.name} has replaced {'its former node' if new.name == node else node}"
     output.heading(f"{whom}, but not all services run yet." if done["services"] else f"{whom}, and all services run.")
     show_done(done, output)
@@ -105,8 +105,8 @@ def _choose(
             )
         return old, None
     is_manager = old.is_manager if old else was["manager"]
-    _servers, [asked], draft = joining._describe(operation, [dataclasses.replace(typed, is_manager=is_manager)])
-    known = joining._known(asked, servers)
+    _servers, [asked], draft = joining.describe(operation, [dataclasses.replace(typed, is_manager=is_manager)])
+    known = joining.known_as(asked, servers)
     if was["is_back"] and known != old:
         raise ClientError(f"{name} runs again as a new node, so it needs no server. Run: swarm host replace {name}")
     if known and old and known.group != old.group:
@@ -137,7 +137,7 @@ def _log_in(operation: Operation, new: Server, old: Server | None, servers: list
             "NAME`."
         )
     if draft:
-        joining._refuse_members(operation, [new], draft)
+        joining.refuse_members(operation, [new], draft)
 
 
 def _ask(

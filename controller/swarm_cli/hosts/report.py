@@ -30,6 +30,7 @@ _ADVICE = {
     "playbooks/replace_node.yml -e swarm_node=": "swarm host replace ",
     "playbooks/replace_node.yml": "`swarm host replace`",
     "playbooks/remove_node.yml": "`swarm host rm`",
+    "playbooks/recover.yml": "`swarm recover`",
     "playbooks/drain.yml": "`swarm host drain`",
     "site.yml": "`swarm init`",
     "this playbook": "this command",

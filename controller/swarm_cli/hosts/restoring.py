@@ -58,7 +58,7 @@ def restore(
     typed = _read_servers(addresses, options.managers)
     cluster = _cluster_for(typed, options)
     if options.router_address is not None:
-        joining._check_router_address(options.router_address, options.no_router, cluster)
+        joining.check_router_address(options.router_address, options.no_router, cluster)
     is_new = not cluster.inventory.exists()
     with operate(cluster, output, f"restoring from {place}") as operation, _secrets(keys, password) as variables:
         servers = _enter(operation, typed, options)
@@ -82,9 +82,9 @@ def restore(
             _write_variables(operation, plan["variables"])
         operation.remember(servers)  # after a failure, the other verbs can show what is wrong
         report = operation.play("restore_steps", restore_agreed=_without_texts(plan), **variables)
-        joining._grant_access(operation, servers)
+        joining.grant_access(operation, servers)
         show_nodes(report.nodes, output)
-        output.warn(joining._ask_routers(operation, servers))
+        output.warn(joining.ask_routers(operation, servers))
     _conclude(cluster, recovery_text.fact(report, "recovery_done"), options.trial, output)
     recovery_text.show_done(recovery_text.fact(report, "restore_done"), output)
 
@@ -180,13 +180,13 @@ def _addresses_in(cluster: Cluster) -> set[str]:
 
 def _enter(operation: Operation, typed: list[Server], options: argparse.Namespace) -> list[Server]:
     if operation.cluster.inventory.exists():
-        servers = joining._same_servers(operation, typed, bool(options.managers), options.no_router)
+        servers = joining.same_servers(operation, typed, bool(options.managers), options.no_router)
         if options.no_firewall:
-            joining._refuse_opening(operation, servers)
+            joining.refuse_opening(operation, servers)
     else:
         name, has_routers = operation.cluster.name, not options.no_router
         text = inventory.new(name, has_routers, options.router_address, not options.no_firewall)
-        servers, _named = joining._enter(operation, text, typed)
+        servers, _named = joining.enter(operation, text, typed)
     operation.log_in(servers)
     return servers
 

@@ -70,3 +70,11 @@ def test_a_reinstalled_host_does_not_join_without_a_word_about_its_former_node(f
     reinstalled(fleet, has_joined=False)
     done = fleet.play("site.yml")
     assert done.code == 0 and "its former node id-former is still listed" in done.text, done.text
+
+
+def test_without_a_quorum_it_names_the_recovery(fleet: Fleet) -> None:
+    leaderless = {"failed": True, "msg": "The swarm does not have a leader.", "control_available": False}
+    fleet.add("node1", member=True, info=leaderless)
+    fleet.add("node2", member=True, dead=True)
+    done = fleet.play(*REPLACE)
+    assert done.code != 0 and "run playbooks/recover.yml first" in done.text

@@ -17,7 +17,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils import recovery_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary, service_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import ATTEMPTS, Access
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import CRON_LABEL, runs_once
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.recovery_plan import CONSTRAINTS, Json, is_lost, is_worse
 
@@ -347,10 +348,9 @@ class Recovery:
             lasting = [
                 service_summary(service)
                 for service in self._client.get("/services", status=True)
-                if read(service, "Spec.TaskTemplate.RestartPolicy.Condition") != "none"
+                if not runs_once(service) and CRON_LABEL not in labels_of(service)
             ]
-            short = [it for it in lasting if it["running"] < it["desired"] and not it["mode"].endswith("-job")]
-            short = [it for it in short if it["name"] not in excused]
+            short = [it for it in lasting if it["running"] < it["desired"] and it["name"] not in excused]
             return not short, short
 
         with contextlib.suppress(TimedOut):

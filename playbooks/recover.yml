@@ -4,6 +4,8 @@
 #   ansible-playbook playbooks/recover.yml
 # The surviving manager with the newest state becomes the quorum. The lost nodes are removed, and their volumes get the
 # newest backups. Run it again after an interruption. Afterwards, remove the lost hosts from the inventory.
+# If only workers are left, one becomes the manager from a state backup: set swarm_backup_repository and
+# swarm_backup_key_file as for restore.yml, and afterwards move that host to the group managers.
 # With autolock, set swarm_unlock_key. With `recover_plan_only`, it only sets the fact quorum_plan.
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
@@ -50,6 +52,15 @@
         quorum_plan: "{{ quorum_reports | swarm.cluster.quorum_plan(quorum_addresses, quorum_agreed | default({})) }}"
       run_once: true
 
+    - name: Plan with a state backup
+      ansible.builtin.include_tasks:
+        file: tasks/quorum_backup.yml
+        apply:
+          check_mode: false  # it writes only temporary files
+      when:
+        - quorum_plan.worker | length > 0
+        - swarm_backup_repository | length > 0 and swarm_backup_key_file | length > 0
+
     - name: Check that the quorum can be recovered
       ansible.builtin.assert:
         that: quorum_plan.refusals | length == 0
@@ -63,6 +74,14 @@
         msg: "{{ quorum_plan.lines }}"
       run_once: true
       when: quorum_agreed is not defined and not recover_plan_only | default(false)
+
+    - name: Tell the survivors where the leader will be
+      swarm.cluster.swarm_quorum:
+        state: following
+        manager_addr: "{{ hostvars[quorum_plan.host].quorum_seen.report.Address }}"
+      when:
+        - quorum_plan.action in ['force', 'resume'] and not recover_plan_only | default(false)
+        - quorum_seen.report.Address | default('') | length > 0 and not quorum_seen.report.HasLeader
 
     - name: Note which manager acts
       ansible.builtin.add_host:
@@ -79,15 +98,30 @@
   roles:
     - role: swarm
   vars:
+    quorum_file: "{{ swarm_snapshot_folder }}/restored.snapshot"
     quorum_only_plans: "{{ recover_plan_only | default(false) }}"
   tasks:
-    - name: Restore the quorum, and wait for the survivors
-      swarm.cluster.swarm_quorum:
-        state: restored
-        lost: "{{ quorum_plan.lost }}"
-        timeout: 120
-      register: quorum_restored
-      when: not quorum_only_plans
+    - name: Restore the quorum and clean up
+      block:
+        - name: Restore the quorum, and wait for the survivors
+          swarm.cluster.swarm_quorum:
+            state: restored
+            lost: "{{ quorum_plan.lost }}"
+            backup: "{{ quorum_file if quorum_plan.from_backup else omit }}"
+            password: >-
+              {{ lookup('ansible.builtin.file', swarm_backup_key_file | swarm.cluster.local_path)
+                 if quorum_plan.from_backup else omit }}
+            timeout: 120
+          register: quorum_restored
+          when: not quorum_only_plans
+      always:
+        - name: Remove the state backup from the host
+          ansible.builtin.file:
+            path: "{{ quorum_file }}"
+            state: absent
+          check_mode: false
+          changed_when: false
+          when: quorum_plan.from_backup
 
     # Without a quorum, the plan above is all that is known about the volumes.
     - name: Recover the lost nodes' volumes

@@ -190,6 +190,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("POST", "/swarm-agent/v1/ports/{id}"): ApiCall(ports.connect),
     ("GET", "/swarm-agent/v1/quorum"): ApiCall(this_node.quorum),
     ("POST", "/swarm-agent/v1/quorum"): ApiCall(this_node.recover_quorum),
+    ("POST", "/swarm-agent/v1/quorum/survey"): ApiCall(this_node.survey_backup),
     ("DELETE", "/swarm-agent/v1/quorum"): ApiCall(on_manager="quorum.finish"),
     ("POST", "/swarm-agent/v1/rebalance"): ApiCall(on_manager="operations.rebalance"),
     ("GET", "/swarm-agent/v1/handover/{id}"): ApiCall(on_manager="backups.handover"),

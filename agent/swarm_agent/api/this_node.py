@@ -53,8 +53,17 @@ async def quorum(context: LocalContext) -> Response:
 
 
 async def recover_quorum(context: LocalContext) -> Response:
-    await context.node.recover_quorum(context.request.json(QuorumRequest))
+    wanted = context.request.json(QuorumRequest)
+    if wanted.path:
+        await context.node.recover_from_backup(wanted, _read_secret(wanted.secret))
+    else:
+        await context.node.recover_quorum(wanted)
     return EMPTY
+
+
+async def survey_backup(context: LocalContext) -> Response:
+    wanted = context.request.json(QuorumRequest)
+    return json_response(await context.node.survey_backup(wanted.path, _read_secret(wanted.secret)))
 
 
 async def mesh(context: LocalContext) -> Response:

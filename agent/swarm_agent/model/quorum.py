@@ -4,6 +4,7 @@
 |---|---|
 | GET /swarm-agent/v1/quorum | `QuorumReport`; it needs no quorum. With ?survey=1 the host also tries all nodes |
 | POST /swarm-agent/v1/quorum | `QuorumRequest`: make this manager the only one, and store a `QuorumRecovery` |
+| POST /swarm-agent/v1/quorum/survey | `QuorumRequest` on a worker: the `QuorumReport` for its state backup |
 | DELETE /swarm-agent/v1/quorum | mark the recovery as finished |
 """
 
@@ -34,9 +35,12 @@ class QuorumRecovery(Object, frozen=True):
 
 
 class QuorumRequest(Object, frozen=True):
-    """`lost`: the ids of the nodes that are lost for good."""
+    """`lost`: the ids of the nodes that are lost for good. A worker needs a state backup: its `path` on this host, and
+    its `secret` in base64."""
 
     lost: list[str] = []
+    path: str = ""
+    secret: str = ""
 
 
 class ManagerPosition(Object, frozen=True):
@@ -90,6 +94,7 @@ class QuorumReport(Object, frozen=True):
     error: str = always(str)
     node_id: str = always(str)
     cluster_id: str = always(str)
+    address: str = always(str)  # host:port of its management plane, if it is or becomes a manager
     has_leader: bool = always(bool)
     position: ManagerPosition | None = None
     leaderless: float = 0.0  # seconds since it last knew a leader, or since its start
@@ -97,4 +102,5 @@ class QuorumReport(Object, frozen=True):
     nodes: list[NodeSighting] = []
     volumes: list[VolumeAtRisk] = []
     recovery: QuorumRecovery | None = None
+    from_backup: bool = False  # these fields describe a state backup, and `changed_at` is its time
     forcing: bool = False  # a POST was interrupted, and must be repeated

@@ -43,7 +43,7 @@ from swarm_agent.model import errors, times
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Fault, Node
-from swarm_agent.model.quorum import ManagerPosition, QuorumRequest
+from swarm_agent.model.quorum import ManagerPosition, QuorumReport, QuorumRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.traffic import TrafficHistory
@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from swarm_agent.store.tx import Tx
 
     from .manager_role import ApiHandler, ManagerRole
+    from .state_backup import Backup
 
 log = logging.getLogger(__name__)
 
@@ -384,6 +385,47 @@ class ClusterNode:
                 membership.node.save_state(recovery=recovery)
             await self._force_new_cluster(InitRequest(force_new_cluster=True), partial(quorum.store, recovery=recovery))
             self._require_membership().node.save_state(recovery=None)
+
+    async def survey_backup(self, path: str, secret: bytes) -> QuorumReport:
+        """What this worker would have as the manager of a state backup. Changes nothing. Raises ClusterError."""
+        from . import quorum_backup
+
+        saved, _ = await self._open_backup(path, secret)
+        common = await self.introspection.quorum(self.error, survey=False)
+        return await quorum_backup.report(saved, common, self.settings.gossip_port)
+
+    async def _open_backup(self, path: str, secret: bytes) -> tuple[Backup, Node]:
+        from . import quorum_backup, state_backup
+
+        membership = self._require_membership()
+        if membership.manager is not None:
+            raise Conflict("this host is a manager, whose own state is newer than any backup")
+        saved = await asyncio.to_thread(state_backup.load, Path(path), secret)
+        return saved, quorum_backup.own_node(saved, membership.state, membership.certificates.stored.root)
+
+    async def recover_from_backup(self, request: QuorumRequest, secret: bytes) -> None:
+        """Make this worker the only manager. Raises Conflict while it has a leader. After a failure it is a worker."""
+        from . import quorum_backup
+
+        async with self._changing:
+            saved, own = await self._open_backup(request.path, secret)
+            old = self._require_membership()
+            new = await quorum_backup.begin(saved, old.state, own, request.lost, times.now())
+            if old.session.connected.is_set():
+                raise Conflict("this cluster has a leader, so there is no quorum to recover")
+            await self._end(old)
+            await asyncio.to_thread(self._folder.forget_raft)  # of an attempt that was interrupted
+            fresh = self._membership = self._new_membership(new.state, new.certificate, new.lock)
+            try:
+                await fresh.found(new, READY_TIMEOUT)
+                fresh.node.save_state()
+            except BaseException as error:
+                await fresh.stop()
+                old.node.save_state()
+                await asyncio.to_thread(self._folder.forget_raft)
+                await asyncio.to_thread(old.certificates.keys.save_certificate, old.certificates.stored)
+                await self._load_membership(old.state, None)
+                _fail(error, new.state)
 
     def _dismissed(self, other: ManagerPosition) -> None:
         """Follow the recovered cluster, in a task of its own because a part of the membership calls this."""

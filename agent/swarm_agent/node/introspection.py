@@ -72,6 +72,7 @@ class Introspection:
             error=error,
             node_id=membership.state.node_id,
             cluster_id=membership.state.cluster_id,
+            address=membership.state.advertise_addr,
             has_leader=membership.session.connected.is_set(),
             forcing=membership.is_forcing,
         )

@@ -7,17 +7,25 @@ that the user's machine cannot reach may be alive.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from swarm_agent.identity.addresses import split_host_port
-from swarm_agent.manager.backups import jobs, keepers
+from swarm_agent.manager.backups import jobs, keepers, offsite
 from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Cluster, Node, Service
-from swarm_agent.model.quorum import LostNode, NodeSighting, Presence, QuorumRecovery, QuorumReport, VolumeAtRisk
+from swarm_agent.model.quorum import (
+    LostNode,
+    ManagerPosition,
+    NodeSighting,
+    Presence,
+    QuorumRecovery,
+    QuorumReport,
+    VolumeAtRisk,
+)
 from swarm_agent.model.volumes import Volume
 from swarm_agent.raft.messages import RaftMembership
 from swarm_agent.store.tx import Tx
@@ -27,50 +35,63 @@ if TYPE_CHECKING:
     from .manager_role import ManagerRole
 
 PATIENCE = 4.0  # seconds for a node to answer
-AT_ONCE = 128  # connections
+AT_ONCE = 128  # nodes
+
+Exchange = Callable[[str, float], Awaitable[ManagerPosition | None]]
+
+
+class Surveyor:
+    """Tries the nodes. `exchange` asks a manager for its position, which only a manager can do."""
+
+    def __init__(self, gossip_port: int, exchange: Exchange | None = None) -> None:
+        self._gossip_port, self._exchange = gossip_port, exchange
+        self._gate = asyncio.Semaphore(AT_ONCE)
+
+    async def tested(self, node: NodeSighting, manager_addr: str) -> NodeSighting:
+        """Every agent listens on the gossip port, but only after its first session. So a manager is asked too."""
+        ports = [(node.addr, self._gossip_port), *([split_host_port(manager_addr)] if manager_addr else [])]
+        async with self._gate:
+            knocks = asyncio.gather(*(_knock(*port) for port in ports))
+            found, position = await asyncio.gather(knocks, self._position(manager_addr))
+        presence = next((it for it in (Presence.AGENT, Presence.MACHINE) if it in found), Presence.NOTHING)
+        return replace(node, presence=Presence.AGENT if position is not None else presence, position=position)
+
+    async def _position(self, address: str) -> ManagerPosition | None:
+        return await self._exchange(address, PATIENCE) if self._exchange is not None and address else None
 
 
 async def report(manager: ManagerRole, common: QuorumReport, *, survey: bool) -> QuorumReport:
     """Add a manager's fields to those that every host has."""
-    view, members = manager.store.view(), manager.raft.membership
-    nodes, gate = view.all(Node), asyncio.Semaphore(AT_ONCE)
+    surveyor = Surveyor(manager.gossip_port, manager.dismissal.exchange) if survey else None
+    found = await describe(manager.store.view(), manager.raft.membership, common, surveyor)
+    position = manager.dismissal.position()
+    return replace(found, has_leader=position.has_leader, position=position, leaderless=manager.raft.leaderless)
+
+
+async def describe(
+    view: Reader, members: RaftMembership, common: QuorumReport, surveyor: Surveyor | None
+) -> QuorumReport:
+    """Add what a state says about nodes, volumes and recoveries."""
 
     async def sight(node: Node) -> NodeSighting:
         votes = node.raft_id in members.voters
         known = NodeSighting(id=node.id, hostname=node.description.hostname, addr=node.status.addr, votes=votes)
-        if node.id == manager.node_id:
+        if node.id == common.node_id:
             return replace(known, presence=Presence.AGENT)
-        if not survey:
-            return known
         member = members.get(node.raft_id)
-        async with gate:
-            return await _tested(manager, known, member.address if member is not None else "")
+        return await surveyor.tested(known, member.address if member else "") if surveyor else known
 
+    nodes, volumes = view.all(Node), view.all(Volume)
+    changed_at = max((it.updated_at for it in (*nodes, *view.all(Service), *volumes)), default="")
     sightings = await asyncio.gather(*map(sight, nodes))
     gone = {it.id for it in sightings if it.presence in (Presence.MACHINE, Presence.NOTHING)}
-    position = manager.dismissal.position()
     return replace(
         common,
-        has_leader=position.has_leader,
-        position=position,
-        leaderless=manager.raft.leaderless,
-        changed_at=max((it.updated_at for it in (*nodes, *view.all(Service), *view.all(Volume))), default=""),
+        changed_at=changed_at,
         nodes=sightings,
-        volumes=[_at_risk(view, volume, gone) for volume in view.all(Volume) if volume.node_id in gone],
-        recovery=manager.cluster.recovery if manager.cluster is not None else None,
+        volumes=[_at_risk(view, volume, gone) for volume in volumes if volume.node_id in gone],
+        recovery=next((cluster.recovery for cluster in view.all(Cluster)), None),
     )
-
-
-async def _tested(manager: ManagerRole, node: NodeSighting, manager_addr: str) -> NodeSighting:
-    """Every agent listens on the gossip port, but only after its first session. So a manager is asked too."""
-    knocking = _knock(node.addr, manager.gossip_port)
-    if not manager_addr:
-        return replace(node, presence=await knocking)
-    position, *found = await asyncio.gather(
-        manager.dismissal.exchange(manager_addr, PATIENCE), knocking, _knock(*split_host_port(manager_addr))
-    )
-    presence = next((it for it in (Presence.AGENT, Presence.MACHINE) if it in found), Presence.NOTHING)
-    return replace(node, presence=Presence.AGENT if position is not None else presence, position=position)
 
 
 async def _knock(host: str, port: int) -> Presence:
@@ -108,7 +129,7 @@ def _surviving_backup(view: Reader, volume: Volume, gone: Collection[str]) -> Sn
             return bool(keepers.holders_of(view, state, snapshot).difference(gone))
         return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
 
-    return jobs.newest(replace(state, snapshots=list(filter(survives, state.snapshots))))
+    return jobs.newest(replace(state, snapshots=[*filter(survives, state.snapshots), *offsite.snapshots(view, state)]))
 
 
 def begin(view: Reader, members: RaftMembership, own: Node, lost: Collection[str], now: str) -> QuorumRecovery:

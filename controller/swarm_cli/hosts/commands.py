@@ -104,6 +104,10 @@ def _add_recover(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
     parser.add_argument("--abandon-volumes", action="store_true", help="go on even if a volume has no backup")
     parser.add_argument("--unlock-key-file", type=Path, metavar="FILE", help="with autolock: unlock the managers first")
+    backup = parser.add_argument_group("if only workers are left")
+    backup.add_argument("--password-file", type=Path, metavar="FILE", help="the password of the state backups")
+    backup.add_argument("--repository", help="where they are (default: cluster, which the workers keep)")
+    backup.add_argument("--keys-file", type=Path, metavar="FILE", help="the keys for S3 or SFTP")
 
 
 def _costs(text: str) -> list[str]:

@@ -16,6 +16,8 @@ import yaml
 FIREWALL_VARIABLES = ("swarm_firewall", "swarm_router_firewall")
 _OF_THE_MACHINE = re.compile(r"ansible_\w+|(swarm_)?cluster_(ssh_|data_path_)?address")
 
+_PLACEHOLDER = "place of a moved host"
+
 _NEW = """\
 ---
 # The hosts and settings of a cluster, as an Ansible inventory. After a change, run: swarm init --cluster {name}
@@ -70,6 +72,25 @@ def without_host(text: str, name: str) -> str:
         raise ValueError(f"{name} has no entry of its own")
     text = "".join(line for number, line in enumerate(lines) if number not in gone)
     _parse(text)  # another host may have used an anchor of this one
+    return text
+
+
+def moved(text: str, name: str, source: str, target: str) -> str:
+    """Move a host's entry from one group to another, with its comments. Raises ValueError."""
+    text = with_host(text, target, _PLACEHOLDER, {})
+    lines = text.splitlines(keepends=True)
+    lists = [(group.value, hosts) for group, body in _groups(_parse(text)) for _key, hosts in _entries(body, "hosts")]
+    old = [
+        key for group, hosts in lists if group == source and not hosts.flow_style for key, _ in _entries(hosts, name)
+    ]
+    if not old:
+        raise ValueError(f"{name} has no entry of its own in the group {source}")
+    [new] = (key for _group, hosts in lists for key, _ in _entries(hosts, _PLACEHOLDER))
+    own = range(old[0].start_mark.line, _end(lines, old[0]))
+    entry = textwrap.dedent("".join(lines[number] for number in own))
+    lines[new.start_mark.line] = textwrap.indent(entry, " " * new.start_mark.column)
+    text = "".join(line for number, line in enumerate(lines) if number not in own)
+    _parse(text)
     return text
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import dataclasses
 import json
 from pathlib import Path
 
@@ -10,10 +11,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import manager_warning
 from ansible_collections.swarm.cluster.plugins.module_utils.quorum_plan import FORGET, RESUME
 
+from swarm_agent.model.backups import CLUSTER
 from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_cli import clusters
 from swarm_cli.output import Output
 
+from . import inventory, joining
 from .listing import show_nodes
 from .maintenance import strike
 from .operation import Operation, chosen, operate
@@ -35,18 +38,20 @@ def recover(
     The surviving manager with the newest state becomes the quorum, and the other survivors join it. The lost nodes are
     removed, and their volumes get the newest backups. It shows its plan and asks once. It refuses while the cluster has
     a quorum, except to finish a run that was interrupted.
+
+    If no manager is left, a worker becomes one from the newest state backup. That needs --password-file.
     """
     key = _read_key(unlock_key_file) if unlock_key_file else ""
+    variables = {"swarm_abandon_volumes": abandon_volumes or None, **_backup_variables(options)}
     with operate(chosen(options), output, "recovering its quorum") as operation:
         servers = operation.servers()
         operation.log_in(servers, may_be_down=True)
         if not operation.reached:
-            raise ClientError(f"no host answers. If all are lost for good, see {DISASTERS_PAGE}.")
-        variables = {"swarm_abandon_volumes": abandon_volumes or None}
+            raise ClientError(f"no host answers. If all are lost for good, use `swarm restore`; see {DISASTERS_PAGE}.")
         unlocking = _key_inventory(operation, "" if dry_run else key) if key or dry_run else []
         planned = operation.play("recover", *unlocking, recover_plan_only=True, **variables)
         plan = fact(planned, "quorum_plan")
-        plan["refusals"] = [it.replace("set swarm_unlock_key", "add --unlock-key-file") for it in plan["refusals"]]
+        plan["refusals"] = list(map(_with_options, plan["refusals"]))
         output.heading("Plan")
         show_plan(plan, output)
         volumes = fact(planned, "recovery_plan") if plan["action"] == RESUME else {**plan, "lines": []}
@@ -63,10 +68,46 @@ def recover(
             show_done(fact(report, "recovery_done"), output)
             output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
             plan["lost_hosts"] = _still_lost(plan, servers, report.nodes)
+        _list_as_manager(operation, next(server for server in servers if server.name == plan["host"]))
         for name in plan["lost_hosts"]:
             strike(operation, name)
             output.line(f"{name} is removed from the inventory.")
         output.heading("The cluster has a quorum. Add new managers with: swarm host add --manager SERVER...")
+
+
+def _with_options(text: str) -> str:
+    """The playbook's advice, in this command's terms."""
+    text = text.replace("set swarm_unlock_key", "add --unlock-key-file")
+    return text.replace("set swarm_backup_repository=cluster and swarm_backup_key_file", "add --password-file")
+
+
+def _backup_variables(options: argparse.Namespace) -> Result:
+    """The playbook reads the files several times, so a pipe will not do."""
+    if not options.password_file:
+        if options.repository or options.keys_file:
+            raise ClientError("--repository and --keys-file need --password-file")
+        return {}
+    files = {"swarm_backup_key_file": options.password_file, "swarm_backup_access_file": options.keys_file}
+    for path in filter(None, files.values()):
+        if not path.is_file():
+            raise ClientError(f"{path} is not a file")
+    paths = {name: str(path.absolute()) for name, path in files.items() if path}
+    return {"swarm_backup_repository": options.repository or CLUSTER, **paths}
+
+
+def _list_as_manager(operation: Operation, server: Server) -> None:
+    """Otherwise the next `swarm init` would demote it."""
+    if server.is_manager:
+        return
+    joining._grant_access(operation, [dataclasses.replace(server, is_manager=True)])
+    path = operation.cluster.inventory
+    try:
+        clusters.write(path, inventory.moved(operation.text(), server.name, "workers", "managers"))
+    except ValueError as error:
+        raise ClientError(
+            f"cannot edit {path}: {error}. Move {server.name} to the group managers, and run the same command again."
+        ) from None
+    operation.output.line(f"{server.name} is now among the managers of the inventory.")
 
 
 def _read_key(path: Path) -> str:

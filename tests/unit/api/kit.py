@@ -160,6 +160,11 @@ class SmallNode:
         self.manager()
         raise Conflict("this cluster has a leader")
 
+    async def survey_backup(self, path: object, secret: bytes) -> None:
+        raise Conflict("this host is no worker")
+
+    recover_from_backup = survey_backup
+
     async def unlock(self, text: str) -> None:
         if self.local_state != "locked":
             self.manager()

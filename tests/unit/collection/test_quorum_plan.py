@@ -125,3 +125,14 @@ def test_a_new_host_under_a_lost_name_stays_in_the_inventory_while_it_is_down():
     namesake = NodeSighting(id="new", hostname="h2", addr="10.0.0.2", presence=Presence.NOTHING)
     done = manager(1, namesake, has_leader=True, without=[2], recovery=recovery(2, finished=True))
     assert not plan({"h1": done}, ADDRESSES)["lost_hosts"]
+
+
+def test_without_a_manager_a_worker_plans_with_a_state_backup():
+    worker = host(6, address="10.0.0.6:2377")
+    refused = plan({"h6": worker}, ADDRESSES)
+    assert refused["worker"] == "h6" and "swarm_backup_key_file" in refused["refusals"][0]
+    found = plan({"h6": manager(6, from_backup=True)}, ADDRESSES)
+    assert (found["action"], found["host"], found["from_backup"]) == ("force", "h6", True)
+    assert "state backup" in found["lines"][0] and "(10 minutes old)" in found["lines"][0]
+    assert plan({"h6": manager(6, sighting(1, Presence.AGENT), from_backup=True)}, ADDRESSES)["refusals"]
+    assert "`swarm restore`" in plan({"h6": host(6, state="absent", node_id="")}, ADDRESSES)["refusals"][0]

@@ -184,3 +184,29 @@ async def test_a_recovery_that_ends_before_its_first_transaction_is_repeated(gro
     report = await group["h1"].introspection.quorum("", survey=False)
     assert not report.forcing and report.recovery.dismissed == [former]
     assert [node.id for node in report.recovery.lost] == [group.ids["h2"]]
+
+
+async def test_a_worker_takes_over_from_a_state_backup_and_the_only_manager_yields(group, tmp_path):
+    await group.form(managers=1, workers=2)
+    path, secret = tmp_path / "state", b"a password of some length"
+    path.write_bytes(b"".join([part async for part in await group["h1"].save_snapshot(secret)]))
+    request = QuorumRequest(lost=[group.ids["h1"]], path=str(path))
+    with pytest.raises(Conflict, match="has a leader"):
+        await group["h2"].recover_from_backup(request, secret)
+    await asyncio.sleep(1)  # certificates count in seconds, and the next one must be newer
+    await group.hosts.stop("h1")
+    await until(lambda: not group["h2"]._membership.session.connected.is_set())
+    with pytest.raises(BadRequest, match="cannot be restored"):
+        await group["h2"].survey_backup(str(path), b"another password of some length")
+    report = await group["h2"].survey_backup(str(path), secret)
+    assert report.from_backup and [node.id for node in report.nodes if node.votes] == request.lost
+
+    await group["h2"].recover_from_backup(request, secret)
+    await group.hosts.stop("h2")
+    await group.start("h2")
+    await group["h2"].settled()
+    assert group["h2"].node_id == group.ids["h2"] and group["h2"].manager().is_leader
+    group["h3"].try_managers([report.address])
+    await group.start("h1")
+    await until(lambda: not group["h1"].is_manager and group.ids["h1"] in group.halted)
+    await until(lambda: [peer.addr for peer in group["h3"].remote_managers()] == [report.address])

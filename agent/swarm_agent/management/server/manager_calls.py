@@ -13,6 +13,7 @@
 from __future__ import annotations
 
 import logging
+import ssl
 
 from aiohttp import WSMsgType, web
 from msgspec.structs import replace
@@ -23,7 +24,8 @@ from swarm_agent.model.errors import FailedPrecondition, Forbidden, InvalidArgum
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
 from swarm_agent.model.quorum import ManagerPosition
-from swarm_agent.pki.authority import identity_of_der, issued_at
+from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.pki.authority import identity_of_der, issued_at, validity
 from swarm_agent.store.tx import Tx
 
 from .peers import MANAGER, answer, body_of, manager_of, manager_of_leader, peer_certificate, refusal, websocket
@@ -112,11 +114,7 @@ async def _position(request: web.Request) -> web.Response:
     if identity.cluster_id != manager.cluster_id or identity.role != "manager":
         raise Forbidden(f"node {identity.node_id} is no manager of this cluster; only managers may do this")
     theirs = await body_of(request, ManagerPosition)
-    try:
-        _check_member(request, manager_of(request).node_id, theirs.raft_id)
-    except Forbidden:
-        return answer(manager.compare(None))
-    return answer(manager.compare(theirs))
+    return answer(manager.compare(theirs if _is_trusted(request, theirs.raft_id) else None))
 
 
 @routes.post(API)
@@ -124,6 +122,24 @@ async def _api(request: web.Request) -> web.Response:
     manager, identity = request.app[MANAGER], manager_of_leader(request)
     found = await manager.execute(await request.read(), f"node {identity.node_id}")
     return web.Response(body=found, content_type="application/octet-stream")
+
+
+def _is_trusted(request: web.Request, member: int) -> bool:
+    """Whether the caller is a manager here, or has become one from a state backup. Then its certificate is newer than
+    any that this cluster has given it."""
+    try:
+        node_id = manager_of(request).node_id
+        node = request.app[MANAGER].store.view().get(Node, node_id)
+        expiry = validity(ssl.DER_cert_to_PEM_cert(peer_certificate(request)))[1]
+        if (
+            node is None
+            or not node.certified_until
+            or expiry.timestamp() <= parse_rfc3339(node.certified_until) // SECOND
+        ):
+            _check_member(request, node_id, member)
+    except Forbidden:
+        return False
+    return True
 
 
 def _check_member(request: web.Request, node_id: str, member: int) -> None:

@@ -29,6 +29,8 @@ RETURN:
     description:
       - C(action) is V(force), V(resume) for an unfinished recovery, V(forget) if only the inventory is out of date, or
         empty if there are C(refusals).
+      - With a refusal, C(worker) may name a host whose report of a state backup would allow a plan. That plan has
+        C(from_backup).
       - C(host) is the manager that acts. C(lost) has the ids of the lost nodes, and C(lost_hosts) their names in the
         inventory. C(volumes) has their volumes with the newest known backups. C(lines) is the plan as text.
     type: dict

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import base64
 import os
 import time
 from collections.abc import Callable, Sequence
@@ -22,15 +23,21 @@ POLL = 0.5  # seconds
 
 
 class Quorum:
-    """`actions` lists what was changed, or in check mode what would be. Methods raise ClientError."""
+    """`backup` and `password` are a worker's state backup. `actions` lists what was changed, or in check mode what
+    would be. Methods raise ClientError."""
 
-    def __init__(self, client: Client, check: bool, patience: float) -> None:
+    def __init__(self, client: Client, check: bool, patience: float, backup: str = "", password: str = "") -> None:
+        self._backup = (
+            {"Path": backup, "Secret": base64.b64encode(password.strip().encode()).decode()} if backup else {}
+        )
         self._client, self._check, self._patience = client, check, patience
         self.actions: list[str] = []
         self.warnings: list[str] = []
 
     def inspect(self, state_dir: str, unlock_key: str) -> Json:
         """The agent's report. Its State is absent or stopped without an agent, and old for a manager before 0.7."""
+        if self._backup:
+            return {**self._client.post(f"{PATH}/survey", self._backup), "Now": time.time()}
         bare = {"Error": "", "NodeID": "", "ClusterID": "", "HasLeader": False}
         try:
             report = self._client.get(PATH, survey=1)
@@ -51,6 +58,11 @@ class Quorum:
             return self.inspect(state_dir, "")
         return {**report, "Now": time.time()}
 
+    def follow(self, manager_addr: str) -> None:
+        """Tell a member where to look for the leader. It may not know that host as a manager."""
+        if not self._check:
+            self._client.post("/swarm-agent/v1/managers", {"RemoteAddrs": [manager_addr]})
+
     def restore(self, lost: Sequence[str]) -> list[str]:
         """Give this manager a quorum, and wait for the other nodes. Returns those of `lost` that have not reported."""
         report = self._client.get(PATH)
@@ -58,7 +70,7 @@ class Quorum:
             self.actions.append("made this manager the only one")
             if self._check:
                 return list(lost)
-            self._client.post(PATH, {"Lost": list(lost)})
+            self._client.post(PATH, {"Lost": list(lost), **self._backup})
         elif report.get("Recovery", {"Finished": True})["Finished"]:
             raise ClientError("the cluster has a quorum, so nothing was changed")
         nodes = self._await(lambda it: it["state"] == "ready" or (it["id"] in lost and it["state"] == "down"))
@@ -88,6 +100,8 @@ class Quorum:
         for node in self._await(lambda it: it["id"] not in ready or it["reachability"] == "reachable"):
             if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
                 self.warnings.append(f"{node['hostname']} is no manager yet; run `swarm init` when it is ready")
+        if self._client.get("/swarm-agent/v1/offsite").get("Paused"):
+            self.warnings.append("the off-site copy is paused, as after any restore; run `swarmctl offsite resume`")
         self._client.delete(PATH)
 
     def _promote(self, node_id: str) -> None:

@@ -23,19 +23,24 @@ _REMOVED = "this host was removed from its cluster"
 
 
 class Refusal(Exception):
-    """Why nothing may be changed, and what to do."""
+    """Why nothing may be changed, and what to do. `worker`: the host that could go on with a state backup."""
+
+    def __init__(self, text: str, worker: str = "") -> None:
+        super().__init__(text)
+        self.worker = worker
 
 
 def plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
     """`addresses` has each host of the inventory, and `reports` those that answer. filter/quorum_plan.yml describes the
     result. With `agreed`, the result may lose no more than that plan."""
-    empty = {"action": "", "host": "", "lost": [], "lost_hosts": [], "volumes": [], "lines": [], "refusals": []}
+    empty: Json = {"action": "", "host": "", "lost": [], "lost_hosts": [], "volumes": [], "lines": [], "refusals": []}
+    empty |= {"worker": "", "from_backup": False}
     try:
         found = {**empty, **Survey(reports, addresses).plan()}
         if agreed:
             _check_agreed(found, agreed)
     except Refusal as refusal:
-        return {**empty, "refusals": [str(refusal)]}
+        return {**empty, "refusals": [str(refusal)], "worker": refusal.worker}
     return found
 
 
@@ -82,7 +87,7 @@ class Survey:
             return self._with_quorum(leading[0])
         self._check_all_answer()
         if not self.managers:
-            raise Refusal(self._without_managers())
+            raise self._without_managers()
         host = interrupted[0] if interrupted else max(self.managers, key=lambda name: _position(self.managers[name]))
         if not interrupted:
             self._check_quorum_is_lost(host)
@@ -122,13 +127,17 @@ class Survey:
                     "and then `swarm host replace` for each lost host."
                 )
 
-    def _without_managers(self) -> str:
+    def _without_managers(self) -> Refusal:
         if following := [name for name, it in self.members.items() if it["HasLeader"]]:
-            return f"{following[0]} has a leader, which this machine cannot reach. The cluster has a quorum."
-        broken = [f"{name}: {it['Error']}\n" for name, it in self.members.items() if it["Error"]]
-        return (
-            f"{''.join(broken)}no manager with the cluster's state answers, so only a state backup can bring the "
-            f"cluster back. See {PAGE}."
+            return Refusal(f"{following[0]} has a leader, which this machine cannot reach. The cluster has a quorum.")
+        broken = "".join(f"{name}: {it['Error']}\n" for name, it in self.members.items() if it["Error"])
+        workers = [name for name, it in self.members.items() if "Address" in it and not it["Error"]]
+        if not workers:
+            return Refusal(f"{broken}no host that answers can become the manager. Use `swarm restore`; see {PAGE}.")
+        return Refusal(
+            f"{broken}no manager is left, so only a state backup can bring the cluster back. To use the newest one "
+            f"that the workers keep, set swarm_backup_repository=cluster and swarm_backup_key_file. See {PAGE}.",
+            workers[0],
         )
 
     def _check_quorum_is_lost(self, host: str) -> None:
@@ -167,6 +176,11 @@ class Survey:
             f"{host} becomes the only manager. It has the newest state (term {term}, index {index}), last changed "
             f"{age} ago."
         ]
+        if best.get("FromBackup"):
+            lines = [
+                f"{host} becomes the only manager, from the state backup of {best['ChangedAt'][:19]}Z ({age} old). "
+                "Services go back to that time."
+            ]
         lines += [f"These nodes stay, and managers among them join again: {_names(staying)}."] if staying else []
         lines += [f"Node {node['Hostname']} ({node['Addr']}) is lost, and is removed." for node in lost]
         lines += map(_volume_line, volumes)
@@ -179,6 +193,7 @@ class Survey:
             "action": FORCE,
             "host": host,
             "position": [term, index],
+            "from_backup": bool(best.get("FromBackup")),
             "lost": list(hostnames),
             "lost_hosts": self._hosts_of(lost, best["Nodes"]),
             "volumes": volumes,
@@ -225,6 +240,11 @@ class Survey:
         outside = [name for name, it in self.reports.items() if it["State"] in _OUTSIDE]
         machines = {node["ID"] for node in self.sightings if node["Presence"] == "machine"}
         found = [f"{name}: {it['Error']}" for name, it in self.members.items() if it["Error"]]
+        found += [
+            f"{name} is not in this state. Run `docker swarm leave --force` on it, and then `swarm init`."
+            for name, it in self.members.items()
+            if it["NodeID"] not in {node["ID"] for node in nodes}
+        ]
         for node in lost:
             if names := [name for name in outside if self._is_host_of(name, node)]:
                 found.append(

@@ -28,17 +28,29 @@ options:
   state:
     description:
       - V(inspected) returns what this host knows. It works on any host, and without a quorum.
+      - V(following) tells this host to look for the leader at O(manager_addr).
       - V(restored) makes this manager the only one and waits for the other nodes. It fails if the cluster has a quorum,
         unless that comes from a recovery that is not finished.
       - V(finished) promotes the surviving managers again, and ends the recovery.
     type: str
-    choices: [inspected, restored, finished]
+    choices: [inspected, following, restored, finished]
     default: inspected
   lost:
     description: The ids of the nodes that are lost for good, for O(state=restored).
     type: list
     elements: str
     default: []
+  manager_addr:
+    description: The new manager as C(HOST:PORT), for O(state=following).
+    type: str
+  backup:
+    description:
+      - A state backup on this host, which must be a worker. V(inspected) then describes the backup, and V(restored)
+        makes the worker the manager.
+    type: path
+  password:
+    description: The password of O(backup).
+    type: str
   unlock_key:
     description: With O(state=inspected), this key unlocks a locked manager. Check mode leaves it locked.
     type: str
@@ -85,20 +97,32 @@ def main() -> None:
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,
-            "state": {"type": "str", "choices": ["inspected", "restored", "finished"], "default": "inspected"},
+            "state": {
+                "type": "str",
+                "choices": ["inspected", "following", "restored", "finished"],
+                "default": "inspected",
+            },
             "lost": {"type": "list", "elements": "str", "default": []},
+            "manager_addr": {"type": "str"},
+            "backup": {"type": "path"},
+            "password": {"type": "str", "no_log": True},
             "unlock_key": {"type": "str", "no_log": True},
             "state_dir": {"type": "path", "default": "/var/lib/swarm-agent"},
             "wait_timeout": {"type": "int", "default": 90},
         },
+        required_if=[("state", "following", ["manager_addr"])],
+        required_together=[("backup", "password")],
         supports_check_mode=True,
     )
     params = module.params
-    quorum = Quorum(Client(params["socket"], params["timeout"]), module.check_mode, params["wait_timeout"])
+    client = Client(params["socket"], params["timeout"])
+    quorum = Quorum(client, module.check_mode, params["wait_timeout"], params["backup"] or "", params["password"] or "")
     result: dict[str, object] = {}
     try:
         if params["state"] == "inspected":
             result["report"] = quorum.inspect(params["state_dir"], params["unlock_key"] or "")
+        elif params["state"] == "following":
+            quorum.follow(params["manager_addr"])
         elif params["state"] == "restored":
             result["lost"] = quorum.restore(params["lost"])
         else:

@@ -15,7 +15,6 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
-  any_errors_fatal: true
   roles:
     - role: swarm
   vars:
@@ -39,6 +38,7 @@
         fail_msg: Run this without --limit. A host that is left out may have the newest state.
         quiet: true
       run_once: true
+      any_errors_fatal: true
 
     - name: Read what each host knows, and unlock it
       swarm.cluster.swarm_quorum:
@@ -46,6 +46,16 @@
         state_dir: "{{ swarm_state_dir }}"
       ignore_unreachable: true
       register: quorum_seen
+
+    - name: Check that no host that answers has failed
+      ansible.builtin.assert:
+        that: ansible_play_hosts | length == ansible_play_hosts_all | length
+        fail_msg: >-
+          {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }} answers, but has given no report. Mend
+          that, or switch it off if it is lost.
+        quiet: true
+      run_once: true
+      any_errors_fatal: true
 
     - name: Plan the recovery of the quorum
       ansible.builtin.set_fact:
@@ -67,6 +77,7 @@
         fail_msg: "{{ quorum_plan.refusals | join('\n') }}"
         quiet: true
       run_once: true
+      any_errors_fatal: true
       when: not recover_plan_only | default(false)
 
     - name: Show the plan

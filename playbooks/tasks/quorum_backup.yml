@@ -38,3 +38,4 @@
     quorum_plan: >-
       {{ dict(quorum_reports, **{quorum_plan.worker: hostvars[quorum_plan.worker].quorum_backup.report})
          | swarm.cluster.quorum_plan(quorum_addresses, quorum_agreed | default({})) }}
+  when: hostvars[quorum_plan.worker].quorum_backup.report is defined

@@ -161,6 +161,11 @@ def swarm_recovery(name: str, host: dict[str, Any], arguments: dict[str, Any]) -
     return {"plan": plan, "lines": [], "services": []}
 
 
+def swarm_quorum(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return the host's `report`, or that of its `backup`. No lost node comes back."""
+    return {"report": host["backup" if "backup" in arguments else "report"], "lost": arguments.get("lost", [])}
+
+
 def swarm_problem_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """List the `problems` of all hosts."""
     hosts = [json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))]
@@ -171,7 +176,7 @@ ANSWERS = {
     function.__name__: function
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
-        swarm_volume_info, swarm_recovery, swarm_problem_info, swarm_netcheck,
+        swarm_volume_info, swarm_recovery, swarm_problem_info, swarm_netcheck, swarm_quorum,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

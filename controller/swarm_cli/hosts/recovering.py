@@ -48,8 +48,9 @@ def recover(
         operation.log_in(servers, may_be_down=True)
         if not operation.reached:
             raise ClientError(f"no host answers. If all are lost for good, use `swarm restore`; see {DISASTERS_PAGE}.")
-        unlocking = _key_inventory(operation, "" if dry_run else key) if key or dry_run else []
-        planned = operation.play("recover", *unlocking, recover_plan_only=True, **variables)
+        unlocking = _key_inventory(operation, key) if key else []
+        no_key = "" if dry_run else None  # it overrides the inventory's too
+        planned = operation.play("recover", *unlocking, recover_plan_only=True, swarm_unlock_key=no_key, **variables)
         plan = fact(planned, "quorum_plan")
         plan["refusals"] = list(map(_with_options, plan["refusals"]))
         output.heading("Plan")

@@ -112,6 +112,30 @@ groups:
             No good backup has followed its scheduled time. `swarmctl volume backups {{ $labels.volume }}` says why, and
             `swarmctl volume backup {{ $labels.volume }}` starts one.
 
+      - alert: SwarmProofFailed
+        expr: max by (volume) (swarm_volume_proof_failed) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A backup of the volume {{ $labels.volume }} failed its proof
+          description: It may not bring the data back. `swarmctl volume verify {{ $labels.volume }} --last` says why.
+
+      - alert: SwarmProofOverdue
+        expr: max by (volume) (swarm_volume_proof_overdue) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The proof of the backups of the volume {{ $labels.volume }} is overdue
+          description: "`swarmctl volume verify {{ $labels.volume }}` starts one, or says why it cannot."
+
+      - alert: SwarmOffsiteCopyBehind
+        expr: count(max by (volume) (swarm_volume_offsite_problem) == 1) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The off-site copy is late, has failed or is paused
+          description: The loss of all hosts would cost newer data. `swarmctl offsite status` says why.
+
       - alert: SwarmDataLeftBehind
         expr: max by (service, volume, host) (swarm_volume_left_behind) == 1
         for: 1m

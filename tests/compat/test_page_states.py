@@ -34,6 +34,10 @@ def fill(tx):
     failed = replace(task, id="failed", desired_state=TaskState.SHUTDOWN, status=status)
     for one in (web, failed, task, *job("migrate", TaskState.COMPLETE), *job("report", TaskState.RUNNING)):
         tx.create(one)
+    backups, *others = kit.off_site(kit.backups("rows", 0), 5 * kit.HOUR)
+    owner, proofs = make_node("n2", "host2"), kit.proofs(backups, 3 * kit.DAY, "the service exited with code 1")
+    for one in (kit.volume("rows", owner), kit.report("n2", kit.marked("rows", 5000)), backups, proofs, *others):
+        tx.create(one)
     for number in range(2, 6):
         tx.create(make_node(f"n{number}", f"host{number}", role="worker"))
     tx.update(replace(tx.get(Node, "n3"), faults=[Fault(check="link", peer="n4"), Fault(check="engine")]))
@@ -72,6 +76,12 @@ def look(address):
 
         link.get_by_role("link", name="host3").click()
         expect(page.locator(".title .reason")).to_have_count(2)
+
+        page.go_back()
+        page.locator(".problems li", has_text="failed its proof").get_by_role("link", name="rows").click()
+        proven = page.locator("[data-label=Proven]")
+        expect(proven).to_have_text("3 d agolatest failedhealthy, restore 42 s")
+        expect(page.locator("[data-label=Off-site]")).to_contain_text("5 h old")
         assert page.faults == []
 
 

@@ -82,6 +82,9 @@ export interface Volume {
   notes: string[];
   move: { node: string; step: string; done: number; total: number } | null;
   backup: { state: "none" | "ok" | "running" | "failed" | "overdue"; last: string };
+  /** An agent before release 0.7 sends neither of these two. */
+  proof?: { state: string; last: string; verdict: string; text: string; seconds: number };
+  offsite?: { state: string; last: string; reason: string };
 }
 
 export interface Route {

@@ -100,6 +100,7 @@ const LINKS: Record<string, (name: string) => string> = {
   data: serviceLink,
   volume: (name) => listLink("volumes", name),
   backup: (name) => listLink("volumes", name),
+  proof: (name) => listLink("volumes", name),
   route: (name) => listLink("routes", name),
 };
 

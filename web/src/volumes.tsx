@@ -1,6 +1,6 @@
-// Managed volumes: which host has each one, who uses it, its last backup, and how far its move is.
+// Managed volumes: which host has each one, who uses it, how safe its data is, and how far its move is.
 
-import { ago, bytes, count, local } from "./format";
+import { ago, bytes, count, duration, local } from "./format";
 import { type Cluster, type Volume, byName, fitting } from "./model";
 import { Dot, type PageProps, Remark, Section, hostLink, serviceLink, useRows } from "./parts";
 
@@ -56,6 +56,8 @@ function VolumeTable({ volumes, cluster, now }: TableProps) {
         <span role="columnheader">Size</span>
         <span role="columnheader">Used by</span>
         <span role="columnheader">Last backup</span>
+        <span role="columnheader">Proven</span>
+        <span role="columnheader">Off-site</span>
       </div>
       {shown.map((volume) => (
         <Row key={volume.id} volume={volume} cluster={cluster} now={now} />
@@ -91,6 +93,12 @@ function Row({ volume, cluster, now }: Omit<TableProps, "volumes"> & { volume: V
       <span role="cell" data-label="Last backup">
         <LastBackup backup={volume.backup} now={now} />
       </span>
+      <span role="cell" data-label="Proven">
+        <Proven proof={volume.proof} now={now} />
+      </span>
+      <span role="cell" data-label="Off-site">
+        <Offsite offsite={volume.offsite} now={now} />
+      </span>
       {(volume.move || volume.notes.length > 0) && (
         <div role="cell" class="below">
           {volume.move && <Move volume={volume} move={volume.move} cluster={cluster} />}
@@ -115,6 +123,41 @@ function LastBackup({ backup: { state, last }, now }: { backup: Volume["backup"]
         <span class="of">{state === "none" ? "no schedule" : "none yet"}</span>
       )}
       {(wrong || state === "running") && <em class={wrong ? "tag warning" : "tag"}>{state === "failed" ? "latest failed" : state}</em>}
+    </span>
+  );
+}
+
+function Proven({ proof, now }: { proof: Volume["proof"]; now: number }) {
+  if (!proof) return <span class="of">unknown</span>;
+  const { state, last, verdict, text, seconds } = proof;
+  const wrong = state === "failed" || state === "overdue";
+  return (
+    <span>
+      {last ? <span title={local(last)}>{ago(last, now)}</span> : <span class="of">{state === "waiting" ? "not yet" : "never"}</span>}
+      {(wrong || state === "running") && <em class={wrong ? "tag warning" : "tag"}>{state === "failed" ? "latest failed" : state}</em>}
+      {last && (
+        <small class="of" title={text}>
+          {verdict}, restore {seconds < 1 ? "< 1 s" : duration(seconds * 1000)}
+        </small>
+      )}
+    </span>
+  );
+}
+
+function Offsite({ offsite, now }: { offsite: Volume["offsite"]; now: number }) {
+  if (!offsite) return <span class="of">unknown</span>;
+  const { state, last, reason } = offsite;
+  const wrong = ["failed", "late", "paused"].includes(state);
+  return (
+    <span>
+      {last ? (
+        <span title={local(last)}>{duration(now - Date.parse(last))} old</span>
+      ) : (
+        <span class="of" title={reason}>
+          {state === "uncovered" ? "no copy" : "none yet"}
+        </span>
+      )}
+      {(wrong || state === "copying") && <em class={wrong ? "tag warning" : "tag"}>{state}</em>}
     </span>
   );
 }

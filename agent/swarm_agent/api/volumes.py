@@ -6,13 +6,17 @@ import time
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.backups import places
+from swarm_agent.manager.backups import cluster_state, offsite_health, places
 from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.control.backup_plans import Coverage
+from swarm_agent.manager.proofs import schedule
 from swarm_agent.manager.volumes import commands, listing, unmanaged
 from swarm_agent.manager.volumes.records import find_volume
 from swarm_agent.model.backups import BackupState
 from swarm_agent.model.objects import Node
-from swarm_agent.model.volume_api import AdoptRequest, DataWarning, MoveRequest, VolumeInfo
+from swarm_agent.model.offsite import OffsiteHealth
+from swarm_agent.model.proofs import ProofHealth
+from swarm_agent.model.volume_api import AdoptRequest, DataWarning, MoveRequest, OffsiteInfo, ProofInfo, VolumeInfo
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader, View
@@ -25,7 +29,8 @@ from .running_owner import refuse_second_writer
 
 async def list_volumes(context: Context) -> Response:
     view = await context.store.read()
-    return json_response([_with_backup(view, info) for info in listing.listing(view)])
+    uses = cluster_state.uses(view)
+    return json_response([_with_backup(view, info, uses) for info in listing.listing(view)])
 
 
 async def inspect(context: Context) -> Response:
@@ -33,11 +38,40 @@ async def inspect(context: Context) -> Response:
     return json_response(_with_backup(view, listing.describe(view, find_volume(view, context.term))))
 
 
-def _with_backup(view: View, info: VolumeInfo) -> VolumeInfo:
-    found = health(view, info.id, time.time_ns())
+def _with_backup(view: View, info: VolumeInfo, uses: dict[str, Coverage] | None = None) -> VolumeInfo:
+    now = time.time_ns()
+    found = health(view, info.id, now)
     last = found.last.time if found.last is not None else ""
-    info = replace(info, last_backup=last, backup_problem=found.problem, backup_warning=found.warning)
+    info = replace(
+        info,
+        last_backup=last,
+        backup_problem=found.problem,
+        backup_warning=found.warning,
+        proof=_proof(schedule.health(view, info.id, now, uses)),
+        offsite=_offsite(offsite_health.health(view, info.id, now)),
+    )
     return _with_move_warning(view, info)
+
+
+def _proof(found: ProofHealth) -> ProofInfo | None:
+    if found.state == "none":
+        return None
+    if (last := found.proven) is None:
+        return ProofInfo(state=found.state, problem=found.problem)
+    return ProofInfo(
+        state=found.state,
+        problem=found.problem,
+        proven_at=last.ended_at,
+        backup=last.snapshot.id if last.snapshot is not None else "",
+        verdict=last.verdict,
+        restore_seconds=last.restore_seconds,
+    )
+
+
+def _offsite(found: OffsiteHealth) -> OffsiteInfo | None:
+    if found.state == "uncovered":
+        return None
+    return OffsiteInfo(state=found.state, problem=found.problem, last_backup=found.last.time if found.last else "")
 
 
 def _with_move_warning(view: Reader, info: VolumeInfo) -> VolumeInfo:

@@ -24,7 +24,7 @@ from swarm_agent.model.volume_messages import MovePhase
 from swarm_agent.model.volumes import VolumeState
 from swarm_agent.model.words import size_text
 
-from . import backup, backup_jobs, transfer, verify
+from . import backup, backup_jobs, transfer, verify, volume_safety
 from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
 from .volume_tasks import await_tasks
 from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
@@ -82,13 +82,16 @@ def ls(agent: Agent, console: Console, as_json: bool) -> None:
         return
     volumes = msgspec.json.decode(answer, type=list[VolumeInfo])
     warnings = msgspec.json.decode(agent.call("GET", "/swarm-agent/v1/volume-warnings"), type=list[DataWarning])
-    table = plain_table("NAME", "OWNER", "SIZE", "STATE", "USED BY", "LAST BACKUP")
+    further = volume_safety.columns(volumes)
+    table = plain_table("NAME", "OWNER", "SIZE", "STATE", "USED BY", "LAST BACKUP", *further)
     for it in volumes:
-        table.add_row(it.name, it.hostname, _size(it.size), _state(it), ", ".join(it.services), _time(it.last_backup))
+        cells = [it.name, it.hostname, _size(it.size), _state(it), ", ".join(it.services), _time(it.last_backup)]
+        table.add_row(*cells, *(cell(it) for cell in further.values()))
     console.print(table)
     texts = [it.problem for it in volumes if it.problem]
     texts += [f"volume {it.name}: {it.backup_problem}" for it in volumes if it.backup_problem]
     texts += [f"volume {it.name}: {it.backup_warning}" for it in volumes if it.backup_warning]
+    texts += [f"volume {it.name}: {text}" for it in volumes for text in volume_safety.problems(it)]
     for text in texts + [it.text for it in warnings if it.left or it.folder]:
         console.print(f"warning: {text}", soft_wrap=True)
 
@@ -115,6 +118,7 @@ def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         ("Last backup", _time(it.last_backup)),
         ("Backup problem", it.backup_problem),
         ("Backup warning", it.backup_warning),
+        *volume_safety.details(it),
         ("Before a move", it.move_warning),
     ):
         if text:

@@ -49,6 +49,25 @@ class MoveInfo(Object, frozen=True):
     expected_stop: float = 0.0  # seconds for the last copy, without the tasks' restart; known after the first copy
 
 
+class ProofInfo(Object, frozen=True):
+    """`state` and `problem` are those of `ProofHealth`. The other fields describe the last success, if there is one."""
+
+    state: str = always(str)
+    problem: str = ""
+    proven_at: str = ""
+    backup: str = ""  # its id
+    verdict: str = ""
+    restore_seconds: float = 0.0
+
+
+class OffsiteInfo(Object, frozen=True):
+    """`state` and `problem` are those of `OffsiteHealth`."""
+
+    state: str = always(str)
+    problem: str = ""
+    last_backup: str = ""  # the time of the newest data that survives the loss of all hosts
+
+
 class VolumeInfo(Object, frozen=True):
     """`state` is a `VolumeState`, "moving", "unavailable" (the owner is down or was removed) or "missing" (its data has
     vanished). `problem` is for display, and is set only if a user should act."""
@@ -68,10 +87,12 @@ class VolumeInfo(Object, frozen=True):
     copies: list[CopyInfo] = always(list)
     created_at: str = ""
     failed_arrival: FailedArrival | None = None
-    last_backup: str = ""  # the time of its data; only in answers to GET, like the next field
+    last_backup: str = ""  # the time of its data; only in answers to GET, like the next four fields
     backup_problem: str = ""  # why backups have failed or are overdue
     backup_warning: str = ""  # why the last backup may not bring the data back
     move_warning: str = ""  # which backups a move would leave behind; also in the answer to a move
+    proof: ProofInfo | None = None  # None without a backup
+    offsite: OffsiteInfo | None = None  # None if the off-site copy does not cover it
     stack: str = ""  # that created it
     data_generation: int = 0  # the generation in which its data began; a restore or an import raises it, a move not
 

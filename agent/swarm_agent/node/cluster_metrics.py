@@ -18,6 +18,7 @@ from swarm_agent.overview.services import host_name
 from swarm_agent.overview.stalls import stalls_at
 from swarm_agent.store.view import Reader
 
+from . import backup_metrics
 from .metrics import family, gauges, labelled
 
 DAY = 24 * 3600 * SECOND
@@ -28,6 +29,7 @@ def families(view: Reader, now: int) -> list[str]:
     """`now`: nanoseconds since the epoch."""
     return [
         *_volumes(view, now),
+        *backup_metrics.families(view, now),
         _left_behind(view),
         *_routes(view, now),
         *_disks_and_images(view),

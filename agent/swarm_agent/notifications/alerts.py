@@ -76,7 +76,7 @@ class AlertWatch:
     def _is_implied(self, problem: Problem) -> bool:
         """The volume of a lost host misses its backups hours later. That is no news."""
         volume = self._problems.get(key_of("volume", problem.id))
-        return problem.kind == "backup" and volume is not None and volume.severity == "bad"
+        return problem.kind in ("backup", "proof") and volume is not None and volume.severity == "bad"
 
     def _end(self, key: str, alerts: Alerts, stamp: str) -> str:
         def is_gone(key: str, longer: float = 0) -> bool:

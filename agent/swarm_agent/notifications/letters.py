@@ -17,6 +17,8 @@ _REMEDIES = {
     "service": "Run `swarm explain {}`.",
     "volume": "Run `swarm volume inspect {}`.",
     "backup": "Remove the cause, then run `swarm volume backup {}`.",
+    "proof": "Run `swarm volume verify {} --last` for the details. If the backup is bad, remove the cause and run "
+    "`swarm volume backup {}`.",
     "route": "Run `swarm route ls`.",
     "notification": "Check the address with `swarm notify test`.",
     "many": "Run `swarm status`.",

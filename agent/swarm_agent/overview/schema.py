@@ -15,7 +15,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 class Problem(Shape, frozen=True):
     """Something that needs attention. `severity`: warning or bad.
 
-    `kind`: cluster, node, service, route, volume, backup (of the volume `id`) or data (that the service `id` has left).
+    `kind`: cluster, node, service, route, volume, backup or proof (of the volume `id`), or data (that the service `id`
+    has left).
     """
 
     kind: str
@@ -121,6 +122,26 @@ class BackupRow(Shape, frozen=True):
     last: str
 
 
+class ProofRow(Shape, frozen=True):
+    """`state`: as in `ProofHealth`, or running. The other fields describe the last success, if there is one.
+    `verdict`: a `ProofVerdict`, which `text` explains. `seconds`: of its restore."""
+
+    state: str = "none"
+    last: str = ""
+    verdict: str = ""
+    text: str = ""
+    seconds: float = 0.0
+
+
+class OffsiteRow(Shape, frozen=True):
+    """`state`: as in `OffsiteHealth`. `last`: the newest off-site backup's time, or empty. `reason`: why it is
+    uncovered."""
+
+    state: str = "uncovered"
+    last: str = ""
+    reason: str = ""
+
+
 class VolumeRow(Shape, frozen=True):
     """A managed volume. `node`: its owner. `services`: ids. `state`: as in `Summary`. `notes`: sentences."""
 
@@ -133,6 +154,8 @@ class VolumeRow(Shape, frozen=True):
     notes: list[str]
     move: MoveRow | None
     backup: BackupRow
+    proof: ProofRow
+    offsite: OffsiteRow
 
 
 class RouteRow(Shape, frozen=True):

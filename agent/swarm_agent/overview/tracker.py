@@ -35,11 +35,11 @@ EVENTS = 200
 BATCH_SIZE = 50
 """Number of services summarized between yields to the event loop."""
 
-_EFFECTS = ("disk", "image", "volume", "service", "data", "backup", "address", "route", "notification")
+_EFFECTS = ("disk", "image", "volume", "service", "data", "backup", "proof", "address", "route", "notification")
 _RANKS = {"cluster": -2, "node": -1} | {kind: rank for rank, kind in enumerate(_EFFECTS, start=1)}
 """The order of problems of one severity: causes come before their effects. The hosts' checks have rank 0."""
 
-_NOUNS = {"service": ("service", "data"), "volume": ("volume",), "backup": ("backup",)}
+_NOUNS = {"service": ("service", "data"), "volume": ("volume",), "backup": ("backup", "proof")}
 """What the summary counts, with the kinds of their problems."""
 
 

@@ -4,24 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from swarm_agent.manager.backups import cluster_state, offsite_health
 from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.proofs import schedule
 from swarm_agent.manager.volumes.listing import listing
 from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.backup_api import BackupHealth
-from swarm_agent.model.backups import BackupState
+from swarm_agent.model.backups import STATE, BackupState
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.offsite import Offsite
+from swarm_agent.model.offsite import Offsite, OffsiteHealth
+from swarm_agent.model.proofs import ProofHealth, ProofState
 from swarm_agent.model.volume_api import CopyInfo, VolumeInfo
 from swarm_agent.model.volume_labels import mounts_of
 from swarm_agent.model.volume_messages import MovePhase
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.view import Change, Reader
 
-from . import offsite, state_backups
+from . import offsite, proofs, state_backups
 from .rows import GroupedRows
-from .schema import BackupRow, MoveRow, Problem, VolumeRow
+from .schema import BackupRow, MoveRow, OffsiteRow, Problem, ProofRow, VolumeRow
 
-_SHARED = (Node, Volume, HostVolumes, BackupState, Offsite)  # kinds that can change any volume
+_SHARED = (Node, Volume, HostVolumes, BackupState, Offsite, ProofState)  # kinds that can change any volume
 _STEPS: dict[str, str] = {
     MovePhase.PREPARE: "measuring the data",
     MovePhase.COPY: "copying while its tasks run",
@@ -66,10 +69,12 @@ class VolumeRows(GroupedRows[VolumeRow]):
         return [*self._problems, *self._left.values()]
 
     def _refresh_volumes(self, view: Reader, now: int) -> dict[str, VolumeRow | None]:
-        volumes = [(info, health(view, info.id, now)) for info in listing(view)]
+        uses = cluster_state.uses(view) if view.all(ProofState) else {}  # it reads all services
+        volumes = [(it, health(view, it.id, now), schedule.health(view, it.id, now, uses)) for it in listing(view)]
         self._problems = [problem for volume in volumes for problem in _problems_of(*volume)]
         self._problems += state_backups.problems(view, now) + offsite.problems(view, now)
-        return self.put("all", (_row(view, *volume) for volume in volumes))
+        self._problems += proofs.problems(STATE, STATE, schedule.health(view, STATE, now, uses))
+        return self.put("all", (_row(view, *volume, now) for volume in volumes))
 
 
 def _can_change_users(change: Change) -> bool:
@@ -78,11 +83,13 @@ def _can_change_users(change: Change) -> bool:
     return change.kind is Service
 
 
-def _row(view: Reader, info: VolumeInfo, backups: BackupHealth) -> VolumeRow:
+def _row(view: Reader, info: VolumeInfo, backups: BackupHealth, proof: ProofHealth, now: int) -> VolumeRow:
+    copy = offsite_health.health(view, info.id, now)
     move, passing = _move(view.get(Volume, info.id), info), "" if info.problem else _PASSING.get(info.state, "")
-    severities = sorted(problem.severity for problem in _problems_of(info, backups))  # "bad" comes first
+    severities = sorted(problem.severity for problem in _problems_of(info, backups, proof))  # "bad" comes first
     users = (view.by_name(Service, name) for name in info.services)
-    notes = (info.problem, passing, _failed_move(info), backups.problem, backups.warning, *map(_copy, info.copies))
+    notes = [info.problem, passing, _failed_move(info), backups.problem, backups.warning, proof.problem]
+    notes += [copy.problem and f"the off-site copy: {copy.problem}", *map(_copy, info.copies)]
     return VolumeRow(
         id=info.id,
         name=info.name,
@@ -93,10 +100,12 @@ def _row(view: Reader, info: VolumeInfo, backups: BackupHealth) -> VolumeRow:
         notes=list(dict.fromkeys(filter(None, notes))),
         move=move,
         backup=_backup(backups),
+        proof=_proof(proof),
+        offsite=_offsite(copy),
     )
 
 
-def _problems_of(info: VolumeInfo, backups: BackupHealth) -> Iterator[Problem]:
+def _problems_of(info: VolumeInfo, backups: BackupHealth, proof: ProofHealth) -> Iterator[Problem]:
     if info.problem:
         text = _UNUSABLE.get(info.state, "the volume needs attention")
         severity = "bad" if info.state in _UNUSABLE else "warning"
@@ -104,6 +113,7 @@ def _problems_of(info: VolumeInfo, backups: BackupHealth) -> Iterator[Problem]:
     if backups.failed or backups.overdue:
         text, severity = ("its backup is overdue", "bad") if backups.overdue else ("its backup failed", "warning")
         yield Problem(kind="backup", id=info.id, name=info.name, text=text, reason=backups.problem, severity=severity)
+    yield from proofs.problems(info.id, info.name, proof)
 
 
 def _left_behind(view: Reader, service: Service) -> Problem | None:
@@ -132,6 +142,17 @@ def _backup(backups: BackupHealth) -> BackupRow:
     else:
         state = "running" if backups.running else "ok" if backups.schedule else "none"
     return BackupRow(state=state, last=backups.last.time if backups.last is not None else "")
+
+
+def _proof(proof: ProofHealth) -> ProofRow:
+    state, last = "running" if proof.run is not None and not proof.problem else proof.state, proof.proven
+    if last is None:
+        return ProofRow(state=state)
+    return ProofRow(state=state, last=last.ended_at, verdict=last.verdict, text=last.text, seconds=last.restore_seconds)
+
+
+def _offsite(copy: OffsiteHealth) -> OffsiteRow:
+    return OffsiteRow(state=copy.state, last=copy.last.time if copy.last is not None else "", reason=copy.reason)
 
 
 def _copy(copy: CopyInfo) -> str:

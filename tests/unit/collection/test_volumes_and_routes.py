@@ -1,5 +1,7 @@
 """The modules for managed volumes and HTTPS, against the agent's API. No control loop runs, so nothing moves."""
 
+import asyncio
+
 import pytest
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
@@ -14,7 +16,9 @@ from swarm_agent.model.objects import Service
 from swarm_agent.model.volume_messages import Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
+from swarm_cli.main import main
 from tests.unit.api.kit import make_node
+from tests.unit.overview import kit
 
 SECOND = "node00000000000000000000b"
 DATA = [{"type": "volume", "source": "data", "target": "/data"}]
@@ -202,3 +206,26 @@ async def test_a_project_gets_its_labels_and_secrets(cluster, module):
     assert not (await deploy("one"))["changed"]
     assert "restic key add" in warned(await deploy("two"))
     assert (await labels(cluster, "/services/shop_db"))["swarm.backup.password"] == "shop_pw_v2"
+
+
+async def test_the_module_and_the_lists_show_the_last_proof_and_the_off_site_copy(cluster, module, capsys):
+    async def listed(*words):
+        assert await asyncio.to_thread(main, ["--host", f"unix://{cluster.path}", "volume", *words]) == 0
+        return " ".join(capsys.readouterr().out.split())
+
+    [volume] = (await module("swarm_volume_info"))["volumes"]
+    assert (volume["proof"]["state"], volume["offsite"]["state"]) == ("none", "uncovered")
+    assert "PROVEN" not in await listed("ls")
+
+    backups, *others = kit.off_site(replace(kit.backups("data", 0), id="v"), 5 * kit.HOUR, "the bucket is full")
+    proofs = kit.proofs(backups, 3 * kit.DAY, "the service exited")
+    await cluster.store.update(lambda tx: [tx.create(one) for one in (backups, proofs, *others)])
+    [volume] = (await module("swarm_volume_info"))["volumes"]
+    assert "the service exited" in volume["proof"].pop("problem")
+    good = {"time": proofs.proven.ended_at, "backup": "b1", "verdict": "healthy", "restore_seconds": 42.5}
+    assert volume["proof"] == {"state": "failed", **good}
+    copied = backups.offsite.snapshots[0].time
+    assert volume["offsite"] == {"state": "failed", "time": copied, "problem": "the bucket is full"}
+    for output in (await listed("ls"), await listed("inspect", "data")):
+        assert "failed; 3 days ago (healthy, restore 42 s)" in output and "failed; 5 hours old" in output
+        assert "the service exited" in output and "the bucket is full" in output

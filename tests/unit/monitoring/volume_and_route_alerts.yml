@@ -10,6 +10,7 @@ tests:
       - {series: 'swarm_volume_problem{instance="host1", volume="db"}', values: 0x20 1 1 1 0x36}
       - {series: 'swarm_volume_backup_failed{instance="host1", volume="db"}', values: 0x20 1 1 0x37}
       - {series: 'swarm_volume_backup_overdue{instance="host1", volume="db"}', values: 0x60}
+      - {series: 'swarm_volume_offsite_problem{instance="host1", volume="db"}', values: 0x20 1x10 0x28}
       - {series: 'swarm_router_up{instance="host1"}', values: 1x20 0 1x38}
       - {series: 'swarm_route_ready{instance="host1", name="shop.example.com", service="shop"}', values: 0x5 1x54}
       - {series: 'swarm_certificate_days_left{instance="host1", name="shop.example.com"}', values: 20x60}
@@ -35,6 +36,11 @@ tests:
       - {series: 'swarm_volume_backup_failed{instance="host2", volume="db"}', values: 1x10}
       - {series: 'swarm_volume_backup_failed{instance="host1", volume="files"}', values: 0x10}
       - {series: 'swarm_volume_backup_overdue{instance="host1", volume="files"}', values: 1x10}
+      - {series: 'swarm_volume_proof_failed{instance="host1", volume="db"}', values: 1x10}
+      - {series: 'swarm_volume_proof_failed{instance="host2", volume="db"}', values: 1x10}
+      - {series: 'swarm_volume_proof_overdue{instance="host1", volume="files"}', values: 1x10}
+      - {series: 'swarm_volume_offsite_problem{instance="host1", volume="db"}', values: 1x20}
+      - {series: 'swarm_volume_offsite_problem{instance="host1", volume="files"}', values: 1x20}
       - {series: 'swarm_volume_left_behind{instance="host1", service="cache", volume="keys", host="host3"}', values: 1x10}
     promql_expr_test:
       - expr: count by (alertname, volume) (ALERTS{alertstate="firing", volume!=""})
@@ -44,6 +50,11 @@ tests:
           - {labels: '{alertname="SwarmBackupFailed", volume="db"}', value: 1}
           - {labels: '{alertname="SwarmBackupOverdue", volume="files"}', value: 1}
           - {labels: '{alertname="SwarmDataLeftBehind", volume="keys"}', value: 1}
+          - {labels: '{alertname="SwarmProofFailed", volume="db"}', value: 1}
+          - {labels: '{alertname="SwarmProofOverdue", volume="files"}', value: 1}
+      - expr: count(ALERTS{alertstate="firing", alertname="SwarmOffsiteCopyBehind"})
+        eval_time: 20m
+        exp_samples: [{value: 1}]
     alert_rule_test:
       - alertname: SwarmBackupFailed
         eval_time: 10m

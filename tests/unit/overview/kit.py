@@ -6,13 +6,16 @@ import time
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.proofs import schedule
 from swarm_agent.model import router_settings, routes
-from swarm_agent.model.backups import BackupPlan, BackupState, JobOutcome, Snapshot
+from swarm_agent.model.backups import CLUSTER, STATE, BackupPlan, BackupState, JobOutcome, OffsiteCopy, Snapshot
 from swarm_agent.model.certificates import Certificate
-from swarm_agent.model.objects import Service, Task, TaskStatus
+from swarm_agent.model.objects import Secret, Service, Task, TaskStatus
+from swarm_agent.model.offsite import OFFSITE, Offsite
+from swarm_agent.model.proofs import ProofOutcome, ProofState, ProofVerdict
 from swarm_agent.model.route_messages import RouterReport
 from swarm_agent.model.router_state import RouterState
-from swarm_agent.model.specs import ContainerSpec, Mount, Replicated, ServiceMode, ServiceSpec, TaskSpec
+from swarm_agent.model.specs import ContainerSpec, Mount, Replicated, SecretSpec, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volume_messages import Found, Marker, MarkerState, MovePhase, VolumeReport
@@ -84,4 +87,27 @@ def backups(name, age, error=""):
         covered_to=then,
         last=Snapshot(id="b1", time=then, dump=False, size=1, hostname=""),
         failure=JobOutcome(job="j2", ended_at=rfc3339(NOW), error=error) if error else None,
+    )
+
+
+def proofs(of, age, error=""):
+    """The proofs of these `backups`. The last good one is `age` nanoseconds old."""
+    good = ProofOutcome(
+        verdict=ProofVerdict.HEALTHY, ended_at=rfc3339(NOW - age), snapshot=of.last, restore_seconds=42.5
+    )
+    state = schedule.with_outcome(ProofState(id=of.id, subject=schedule.subject_of(of)), good)
+    bad = replace(good, verdict=ProofVerdict.FAILED, ended_at=rfc3339(NOW), reason=error, output="private rows")
+    return schedule.with_outcome(state, bad) if error else state
+
+
+def off_site(of, age, error=""):
+    """These `backups` in the cluster, and all else that an off-site copy of this age needs."""
+    copied = replace(of.last, time=rfc3339(NOW - age), offsite=True)
+    copy = OffsiteCopy(snapshots=[copied], description="known", checked_at=rfc3339(NOW))
+    plan = replace(of.plan, repository=CLUSTER)
+    return (
+        replace(of, plan=plan, offsite=replace(copy, error=error)),
+        BackupState(id=STATE, plan=replace(plan, schedule=""), offsite=copy),
+        Secret(id="password", spec=SecretSpec(name="password", data="aHVudGVyMg==")),
+        Offsite(id=OFFSITE, repository="s3:https://s3.test/copies"),
     )

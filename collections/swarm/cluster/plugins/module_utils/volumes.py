@@ -97,6 +97,7 @@ def summary(client: Client, volume: Json) -> Json:
             raise
         health = {"State": "none"}
     move, last = volume.get("Move"), health.get("Last") or {}
+    proof, offsite = volume.get("Proof") or {}, volume.get("Offsite") or {}
     return {
         "name": volume["Name"],
         "id": volume["ID"],
@@ -116,6 +117,19 @@ def summary(client: Client, volume: Json) -> Json:
             "time": last.get("Time", ""),
             "problem": health.get("Problem", ""),
             "warning": health.get("Warning", ""),
+        },
+        "proof": {
+            "state": proof.get("State", "none"),
+            "time": proof.get("ProvenAt", ""),
+            "backup": proof.get("Backup", ""),
+            "verdict": proof.get("Verdict", ""),
+            "restore_seconds": proof.get("RestoreSeconds", 0.0),
+            "problem": proof.get("Problem", ""),
+        },
+        "offsite": {
+            "state": offsite.get("State", "uncovered"),
+            "time": offsite.get("LastBackup", ""),
+            "problem": offsite.get("Problem", ""),
         },
     }
 

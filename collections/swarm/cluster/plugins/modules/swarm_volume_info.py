@@ -11,7 +11,8 @@ DOCUMENTATION = r"""
 module: swarm_volume_info
 short_description: Read the cluster's managed volumes
 description:
-  - Returns each managed volume with its owner, size, services, move and last backup. It runs on a manager.
+  - Returns each managed volume with its owner, size, services, move, last backup, last proof and off-site copy.
+    It runs on a manager.
 version_added: 0.5.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -52,6 +53,10 @@ volumes:
     - C(backup.state) is V(none), V(waiting), V(ok), V(failed) or V(overdue).
     - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk,
       or lacks a folder that is an anonymous volume.
+    - C(proof.state) is V(none), V(off), V(waiting), V(ok), V(failed) or V(overdue). C(proof.time) is when a backup was
+      last proven, and C(proof.verdict) what that has shown. From release 0.7.0 on, like C(offsite).
+    - C(offsite.state) is V(uncovered), V(waiting), V(copying), V(ok), V(late), V(failed) or V(paused). C(offsite.time)
+      is that of the newest backup that survives the loss of all hosts.
   type: list
   elements: dict
   returned: always
@@ -67,6 +72,14 @@ volumes:
       move: {}
       copies: []
       backup: {state: ok, time: "2026-03-01T03:00:04Z", problem: "", warning: ""}
+      proof:
+        state: ok
+        time: "2026-03-01T04:00:21Z"
+        backup: 4f1c9a07d2b8e6a1c3f5097b4d6e8a2c1b3d5f7092e4c6a8b0d1f3a5c7e9b2d4
+        verdict: healthy
+        restore_seconds: 4.2
+        problem: ""
+      offsite: {state: ok, time: "2026-03-01T03:00:04Z", problem: ""}
 """
 
 from ansible.module_utils.basic import AnsibleModule

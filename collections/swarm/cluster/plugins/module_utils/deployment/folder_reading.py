@@ -40,7 +40,8 @@ def _ask(client: Client, volume: str, state: State, listing: Json | None = None,
         return None
     record = next((it for it in state.volumes if it["Name"] == volume), {})
     host = record.get("Hostname", "its host")
-    silent = ClientError(f"{host} does not answer. Wait for it, or if it is lost, run `swarm volume recover {volume}`.")
+    lost = record.get("Hostname") or node
+    silent = ClientError(f"{host} does not answer. Wait for it, or if it is lost, run `swarm volume recover {lost}`.")
     if record.get("State") == "unavailable":
         raise silent
     path = _on(node, f"folders/{volume}")

@@ -1,0 +1,54 @@
+"""What `volume ls` and `inspect` say about a volume's proofs and its off-site copy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from swarm_agent.model.volume_api import VolumeInfo
+
+from .backup_jobs import ID, age, moment
+
+_TROUBLED = ("failed", "overdue", "late", "paused")
+
+
+def columns(volumes: list[VolumeInfo]) -> dict[str, Callable[[VolumeInfo], str]]:
+    """The columns that say something about these volumes, by their titles."""
+    return {title: cell for title, cell in (("PROVEN", _proven), ("OFF-SITE", _offsite)) if any(map(cell, volumes))}
+
+
+def problems(volume: VolumeInfo) -> list[str]:
+    found = [volume.proof.problem] if volume.proof and volume.proof.problem else []
+    return found + (
+        [f"the off-site copy: {volume.offsite.problem}"] if volume.offsite and volume.offsite.problem else []
+    )
+
+
+def details(volume: VolumeInfo) -> list[tuple[str, str]]:
+    """Titles and texts. An empty text is not shown."""
+    proof, offsite = volume.proof, volume.offsite
+    proven = f"{proof.backup[:ID]}, at {moment(proof.proven_at)}" if proof and proof.proven_at else ""
+    return [
+        ("Proven", _proven(volume)),
+        ("Proven backup", proven),
+        ("Proof problem", proof.problem if proof else ""),
+        ("Off-site", _offsite(volume)),
+        ("Off-site problem", offsite.problem if offsite else ""),
+    ]
+
+
+def _proven(volume: VolumeInfo) -> str:
+    if (proof := volume.proof) is None:
+        return ""
+    if not proof.proven_at:
+        return proof.state if proof.state in _TROUBLED else "never"
+    text = f"{age(proof.proven_at)} ago ({proof.verdict}, restore {proof.restore_seconds:.0f} s)"
+    return f"{proof.state}; {text}" if proof.state in _TROUBLED else text
+
+
+def _offsite(volume: VolumeInfo) -> str:
+    if (offsite := volume.offsite) is None:
+        return ""
+    if not offsite.last_backup:
+        return offsite.state
+    text = f"{age(offsite.last_backup)} old"
+    return f"{offsite.state}; {text}" if offsite.state in _TROUBLED else text

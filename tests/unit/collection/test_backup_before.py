@@ -6,7 +6,7 @@ import random
 import time
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import backing_up, reading
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment import backing_up, reading, run
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, READY, Status, Watch
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
@@ -157,7 +157,7 @@ async def test_a_service_that_waits_for_the_migration_needs_its_backup_labels_be
 
 
 async def test_the_module_makes_the_backup_but_not_in_check_mode_or_for_a_stack_file(shop, host, module):
-    async def run(mode="compose", check=False):
+    async def declare(mode="compose", check=False):
         request = Request([str(shop.folder / "compose.yaml")], str(shop.folder), "shop", stack_file=mode == "stack")
         found = translate(load(request, Findings()))
         given = {"desired": found.desired, "contents": found.contents, "definition": {"x": 1}}
@@ -165,15 +165,15 @@ async def test_the_module_makes_the_backup_but_not_in_check_mode_or_for_a_stack_
 
     await deploy(shop, 1)
     write(shop, 2)
-    checked = await run(check=True)
+    checked = await declare(check=True)
     assert checked["actions"][0] == "backed up shop_a before migrate" and host.seen == []
-    done = await run()
+    done = await declare()
     assert done["actions"] == checked["actions"]
     assert done["backups"] == [{"volume": "shop_a", "id": "01" * 32, "dump": False}]
-    assert not (await run())["changed"]
+    assert not (await declare())["changed"]
     db = {"image": "db:1", "deploy": {"labels": {"swarm.backup.before": "migrate"}}}
     (shop.folder / "compose.yaml").write_text(json.dumps({"services": {"db": db}}))
-    assert "mode: compose" in (await run("stack"))["msg"]
+    assert "mode: compose" in (await declare("stack"))["msg"]
 
 
 @pytest.mark.parametrize(
@@ -198,3 +198,6 @@ async def test_an_older_cluster_and_other_clients_refuse_the_label(shop, host, m
     monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(4, 4))
     monkeypatch.setattr("swarm_agent.manager.control.levels.current", lambda _view: 4)
     assert "swarm.backup.before needs feature level 5" in await deploy(shop, 2, code=1)
+    words_of_0_6 = "label swarm.backup.before is not known; use one of swarm.backup.command"
+    monkeypatch.setattr(run, "refusals_of", lambda *_: [words_of_0_6])
+    assert "needs feature level 5; upgrade all hosts first" in await deploy(shop, 2, code=1)

@@ -166,7 +166,7 @@ class Deployment:
         neighbours.review(self._desired, state, self._options, plan)
         plan.refusals += former_name.refusals(self._desired, state, plan)
         refusals = plan.refusals or (refusals_of(self._client, plan, self._desired.at) if state.manager else [])
-        if not refusals or any("is not known here" in text for text in refusals):  # an older agent's words
+        if not refusals or any("is not known" in text for text in refusals):  # an older agent's words
             refusals = labels_above_level(self._desired, state, plan) or refusals
         if self._desired.stack_file and not plan.refusals and not self._options.lenient:
             plan.warnings += refusals  # the real request decides: it accepts a service whose tasks cannot start

@@ -20,6 +20,15 @@
         fail_msg: "{{ swarm_named_node }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
         quiet: true
 
+    - name: Say what a drain leaves behind
+      swarm.cluster.swarm_node:
+        name: "{{ target_node.id }}"
+        availability: drain
+        drop_writes: "{{ swarm_drop_writes }}"
+      check_mode: true
+      changed_when: false
+      when: swarm_availability == 'drain' and not ansible_check_mode
+
     - name: Set the availability and wait
       swarm.cluster.swarm_node:
         name: "{{ target_node.id }}"

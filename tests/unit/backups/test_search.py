@@ -204,3 +204,12 @@ async def test_a_move_and_a_removal_name_the_backups_that_stay(bench, backup):
     assert "MoveWarning" not in await bench.call("GET", f"{V1}/volumes/db")
     said, _ = await swarmctl(bench, "handover host1", lambda _: asyncio.sleep(0.5))
     assert stay in said and "it has no others" in said and "no backup depends" not in said
+
+
+async def test_one_backup_follows_a_move_that_left_the_last_one_behind(bench, backup):
+    await bench.change(Volume, "db", node_id="host2", hostname="host2", generation=2, state=VolumeState.ARRIVING)
+    assert bench.orders("host2") == []
+    await bench.change(Volume, "db", state=VolumeState.READY)
+    await bench.finish("host2", on_host=True)
+    await bench.wait(10 * SECOND)
+    assert (bench.orders("host2"), bench.state().last.hostname) == ([], "host2")

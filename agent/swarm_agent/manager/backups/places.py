@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.model.backups import MAX_LISTED, BackupPlan, BackupState, FormerRepository, Job, Snapshot, newest_first
+from swarm_agent.model.volumes import Volume
 from swarm_agent.model.words import counted
 
 MAX_FORMER = 3  # repositories
@@ -46,14 +47,22 @@ def warning(state: BackupState, owner: str) -> str:
     if state.last.hostname == owner:
         return f"the last backup is in a folder on the disk of {owner}, and would be lost with that host"
     stayed = f"the last backup stayed in a folder on the disk of {state.last.hostname}"
-    return f"{stayed}; only that host can restore it, so make a new one"
+    return f"{stayed}; only that host can restore it"
+
+
+def is_owed_after_move(state: BackupState, volume: Volume) -> bool:
+    """Whether a move has left the last backup behind, and no attempt at a new one has followed."""
+    if state.last is None or state.job is not None or state.failure is not None or state.retry_at:
+        return False
+    return state.last.generation < volume.generation and is_elsewhere(state.last, volume.hostname)
 
 
 def left_by_move(state: BackupState, name: str, hostname: str) -> str:
     """Which backups a move of the volume from this host leaves behind; "" if none."""
     if not (kept := _on_disk(state, name, hostname)):
         return ""
-    return f"{kept}, and no move takes them along; back it up on its new host with swarmctl volume backup {name}"
+    then = "a new backup follows the move" if state.plan.schedule else f"afterwards, run swarmctl volume backup {name}"
+    return f"{kept}, and no move takes them along; {then}"
 
 
 def lost_by_removal(state: BackupState, name: str, hostname: str) -> str:

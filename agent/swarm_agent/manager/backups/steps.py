@@ -61,6 +61,8 @@ def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | No
     if plan.schedule != state.plan.schedule:
         failure = state.failure if use is not None else None
         state = replace(state, scheduled_to=now, covered_to=now, retry_at="", failures=0, failure=failure)
+    if plan.schedule and places.is_owed_after_move(state, volume):
+        state = replace(state, retry_at=now)
     return replace(state, plan=plan)
 
 

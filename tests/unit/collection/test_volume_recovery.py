@@ -104,6 +104,20 @@ async def test_the_owners_disk_goes_before_any_backup(upgraded, repository, reco
     assert (volume(upgraded).node_id, volume(upgraded).origin) == (SPARE, DataOrigin.ADOPT)
 
 
+async def test_a_planned_move_names_the_backups_that_would_stay(upgraded, repository, module):
+    def keep_on_disk(tx):
+        tx.update(replace(tx.get(Volume, "v"), node_id=SPARE, hostname="spare"))
+        state = tx.get(BackupState, "v")
+        plan = replace(state.plan, repository="/mnt/backups")
+        tx.update(replace(state, plan=plan, snapshots=[replace(FILES, hostname="spare")]))
+        install(tx)
+
+    await upgraded.store.update(keep_on_disk)
+    planned = await module("swarm_volume", name="data", node="lost", check=True)
+    assert "1 backup in /mnt/backups/data on the disk of spare" in planned["volume"]["move_warning"]
+    assert planned["volume"]["move_warning"] in str(planned["warnings"])
+
+
 async def test_options_of_another_state_are_refused(module, recover):
     assert "needs state: recovered" in (await module("swarm_volume", name="data", empty=True))["msg"]
     assert "has no effect" in (await recover(adopt=True))["msg"]

@@ -108,6 +108,7 @@ def summary(client: Client, volume: Json) -> Json:
         "size": volume["Size"],
         "services": volume["Services"],
         "move": {key.lower(): move[key] for key in ("Source", "Target", "Phase", "Copied", "Size")} if move else {},
+        "move_warning": volume.get("MoveWarning", ""),
         "copies": [
             {"node": it["Hostname"], "id": it.get("ID", ""), "size": it["Size"], "changed_at": it.get("ChangedAt", "")}
             for it in volume["Copies"]

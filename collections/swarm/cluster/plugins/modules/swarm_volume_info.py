@@ -50,6 +50,7 @@ volumes:
     - The volumes, sorted by name. C(size) is in bytes, and -1 until it is measured. C(problem) is empty unless you
       should act.
     - C(move) is empty unless the volume moves now. C(copies) lists other data of that name on the hosts.
+    - C(move_warning) names the backups that a move would leave on the owner's disk. From release 0.7.0 on.
     - C(backup.state) is V(none), V(waiting), V(ok), V(failed) or V(overdue).
     - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk,
       or lacks a folder that is an anonymous volume.
@@ -70,6 +71,7 @@ volumes:
       size: 48234496
       services: [shop_db]
       move: {}
+      move_warning: ""
       copies: []
       backup: {state: ok, time: "2026-03-01T03:00:04Z", problem: "", warning: ""}
       proof:

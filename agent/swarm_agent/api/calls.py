@@ -172,6 +172,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("POST", "/swarm-agent/v1/images/builds"): ApiCall(images.note_builds),
     ("POST", "/swarm-agent/v1/images/push"): ApiCall(on_manager="images.push_image"),
     ("GET", "/swarm-agent/v1/level"): ApiCall(this_node.level),
+    ("GET", "/swarm-agent/v1/joint-loss"): ApiCall(on_manager="losses.joint"),
     ("GET", "/swarm-agent/v1/losses"): ApiCall(on_manager="losses.report"),
     ("GET", "/swarm-agent/v1/losses/{id}"): ApiCall(on_manager="losses.report"),
     ("POST", "/swarm-agent/v1/managers"): ApiCall(this_node.try_managers),

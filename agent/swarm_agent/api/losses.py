@@ -1,6 +1,7 @@
 """What it would cost to be without a host.
 
 GET /swarm-agent/v1/losses[/NODE][?stack=NAME]   the loss of each host, or of one
+GET /swarm-agent/v1/joint-loss?nodes=A,B or ?all=1   the loss of these hosts at one time, or of all
 GET /swarm-agent/v1/absences/NODE[?names=0]      a reboot; without names for a client that only follows its progress
 """
 
@@ -15,13 +16,15 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.routes import routed
 from swarm_agent.manager.loss import absence
-from swarm_agent.manager.loss.report import is_of, predict
+from swarm_agent.manager.loss.report import is_of, predict, predict_together
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.routes import probe
-from swarm_agent.model.errors import FailedPrecondition
+from swarm_agent.manager.volumes.commands import find_node
+from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
+from swarm_agent.store.view import Reader
 from swarm_agent.transfers.threads import in_thread
 
 from .context import Context
@@ -33,9 +36,7 @@ LOOKUPS_AT_ONCE = 16
 
 async def report(context: Context) -> Response:
     view, stack = await context.store.read(), context.request.query.get("stack", "")
-    only = find(view, Node, context.term) if context.term else None
-    if only is not None and node_is_lost(only):
-        raise FailedPrecondition(f"{only.description.hostname} is down already; `swarmctl status` shows the effects")
+    only = _running_node(view, context.term) if context.term else None
     names = {name for service, wanted in routed(view) if is_of(stack, service) for name in wanted.hosts}
     addresses, objects = await _resolve(names), [one for kind in KINDS for one in view.all(kind)]
     end = time.monotonic() + TIME_FOR_HOSTS
@@ -43,6 +44,28 @@ async def report(context: Context) -> Response:
         predict, objects, addresses, time.time_ns(), only=only, stack=stack, has_time=lambda: time.monotonic() < end
     )
     return json_response(await asyncio.wrap_future(in_thread(work)))
+
+
+async def joint(context: Context) -> Response:
+    view, request = await context.store.read(), context.request
+    terms = request.query.get("nodes", "").split(",")
+    if request.flag("all") and "nodes" not in request.query:
+        nodes, names = view.all(Node), set[str]()
+    elif all(terms) and not request.flag("all"):
+        nodes = list({node.id: node for node in (_running_node(view, term) for term in terms)}.values())
+        names = {name for _service, wanted in routed(view) for name in wanted.hosts}
+    else:
+        raise BadRequest("give either nodes, as names or ids with commas between them, or all=1")
+    objects = [one for kind in KINDS for one in view.all(kind)]
+    work = partial(predict_together, objects, await _resolve(names), time.time_ns(), nodes)
+    return json_response(await asyncio.wrap_future(in_thread(work)))
+
+
+def _running_node(view: Reader, term: str) -> Node:
+    node = find_node(view, term)
+    if node_is_lost(node):
+        raise FailedPrecondition(f"{node.description.hostname} is down already; `swarmctl status` shows the effects")
+    return node
 
 
 async def of_reboot(context: Context) -> Response:

@@ -41,7 +41,11 @@ def add_commands(commands: Commands) -> None:
         "term", metavar="SERVICE|TASK|NODE", nargs="?", help="a name, an id, an id prefix, or SERVICE.SLOT"
     )
     subject.add_argument(
-        "--lose", metavar="HOST", nargs="?", const="", help="predict the loss of this host, or of each"
+        "--lose",
+        metavar="HOST",
+        nargs="*",
+        action="extend",
+        help="predict the loss of these hosts at once, of `all`, or of each",
     )
     parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="kind of object to explain")
     parser.add_argument("--json", action="store_true", help="print the agent's response as JSON")
@@ -157,7 +161,7 @@ def _hostname(node: dict[str, dict[str, str]]) -> str:
     return node["Description"].get("Hostname", "")
 
 
-def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lose: str | None = None) -> None:
+def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lose: list[str] | None = None) -> None:
     """Explain why a task waits, why it was moved or replaced, why a node is empty.
 
     swarmctl explain web                   whether it matches its spec, why tasks wait, which were replaced and why
@@ -165,6 +169,8 @@ def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lo
     swarmctl explain web.2.k3jx…           one task (also by id or id prefix)
     swarmctl explain --kind node web       the node, if a service has the same name
     swarmctl explain --lose host2          what its loss would cost, and the remedies; changes nothing
+    swarmctl explain --lose host1 host2    the same for both at one time
+    swarmctl explain --lose all            what would be left off the site
     """
     if lose is not None:
         if kind:

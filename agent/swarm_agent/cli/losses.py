@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
-from urllib.parse import quote
+from typing import Any
+from urllib.parse import quote, urlencode
 
 from rich.console import Console
 
+from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.words import one_line
 
-from .client import Agent
+from .client import Agent, CommandError
 
 _STYLES = {"bad": "red", "warning": "yellow", "ok": ""}
 _LONGEST = 2000
+ALL = "all"
 
 
-def show_losses(agent: Agent, console: Console, host: str, as_json: bool) -> None:
-    """Without a host, show each that is up."""
-    report = agent.json(f"/swarm-agent/v1/losses/{quote(host, safe='')}".rstrip("/"))
+def show_losses(agent: Agent, console: Console, hosts: list[str], as_json: bool) -> None:
+    """Without hosts, show each that is up."""
+    report = _ask(agent, hosts)
     if as_json:
         console.print_json(data=report)
         return
     for one in report["Hosts"]:
-        console.print(f"If {one_line(one['Hostname'], _LONGEST)} is lost:", style="bold")
+        verb = "are" if "," in one["ID"] or one["Hostname"] == "all hosts" else "is"
+        console.print(f"If {one_line(one['Hostname'], _LONGEST)} {verb} lost:", style="bold")
         for finding in one["Findings"]:
             severity, text, remedy = (one_line(finding[key], _LONGEST) for key in ("Severity", "Text", "Remedy"))
             console.print(f"  {severity:8} {text}", style=_STYLES.get(severity), soft_wrap=True)
@@ -29,3 +33,29 @@ def show_losses(agent: Agent, console: Console, host: str, as_json: bool) -> Non
                 console.print(f"  {'':8} remedy: {remedy}", soft_wrap=True)
         console.print()
     console.print(f"{one_line(report['Summary'], _LONGEST)}.", soft_wrap=True)
+    if report.get("NoOffsiteCopy"):
+        console.print("The data has no off-site copy: see `swarm explain --lose all`.", soft_wrap=True)
+    if hosts and (commands := report["Hosts"][0].get("Commands")):
+        console.print(f"After this loss, run (see {DISASTERS_PAGE}):", soft_wrap=True)
+        for command in commands:
+            console.print(f"  {one_line(command, _LONGEST)}", soft_wrap=True)
+    for node_id in _named_all(agent) if hosts == [ALL] else ():
+        console.print(f"For the host that is named all, run `swarm explain --lose {node_id}`.", soft_wrap=True)
+
+
+def _ask(agent: Agent, hosts: list[str]) -> Any:
+    if hosts != [ALL] and len(hosts) < 2:
+        return agent.json(f"/swarm-agent/v1/losses/{quote(''.join(hosts), safe='')}".rstrip("/"))
+    if hosts != [ALL] and ALL in hosts and not _named_all(agent):
+        raise CommandError("`all` stands for every host, so name no other with it")
+    query = {"all": "1"} if hosts == [ALL] else {"nodes": ",".join(hosts)}
+    try:
+        return agent.json(f"/swarm-agent/v1/joint-loss?{urlencode(query)}")
+    except CommandError as error:
+        if error.status == 404 and "page not found" in str(error):
+            raise CommandError("this manager predicts the loss of only one host at a time; upgrade it to 0.7") from None
+        raise
+
+
+def _named_all(agent: Agent) -> list[str]:
+    return [node["ID"] for node in agent.json("/nodes") if node["Description"].get("Hostname") == ALL]

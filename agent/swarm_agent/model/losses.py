@@ -1,4 +1,4 @@
-"""What the loss of a host would cost: the answer of GET /swarm-agent/v1/losses."""
+"""What the loss of hosts would cost: the answers of GET /swarm-agent/v1/losses and /joint-loss."""
 
 from __future__ import annotations
 
@@ -21,18 +21,22 @@ class LossFinding(Object, frozen=True):
 
 
 class HostLoss(Object, frozen=True):
-    """`findings`: the worst first."""
+    """One host, or several with commas between their ids. `findings`: the worst first. `commands`: what to run after
+    the loss; none if the cluster's state is lost too."""
 
     id: str = always(str)
     hostname: str = always(str)
     severity: str = always(str)
     findings: list[LossFinding] = always(list)
+    commands: list[str] = always(list)
 
 
 class LossReport(Object, frozen=True):
-    """`hosts`: the worst first. `unchecked`: how many more there are, for which the time did not suffice."""
+    """`hosts`: the worst first. `unchecked`: how many more there are, for which the time did not suffice.
+    `no_offsite_copy`, in the answer for each host: the cluster has data, and needs an off-site copy to keep it."""
 
     severity: str = always(str)
     summary: str = always(str)
     hosts: list[HostLoss] = always(list)
     unchecked: int = always(int)
+    no_offsite_copy: bool = False

@@ -86,9 +86,12 @@ def _show_losses(session: Session, stack: str) -> None:
         if getattr(error, "status", 0) != 404:  # agents before 0.6
             session.output.warn([f"cannot tell what the loss of a host would cost: {error}"])
         return
-    session.output.line(
-        f"{report['Summary']}." + (" See `swarm explain --lose`." if report["Severity"] != "ok" else "")
-    )
+    sentences = [f"{report['Summary']}."]
+    if report["Severity"] != "ok":
+        sentences.append("See `swarm explain --lose`.")
+    if report.get("NoOffsiteCopy"):
+        sentences.append("The cluster's data has no off-site copy: see `swarm explain --lose all`.")
+    session.output.line(" ".join(sentences))
 
 
 def _read(session: Session) -> tuple[Desired, dict[str, Build], Json]:

@@ -158,4 +158,4 @@ async def test_an_empty_name_of_a_volume_is_refused(shop):  # noqa: F811
 
 
 def test_a_flag_without_its_optional_value_is_not_an_empty_argument():
-    assert parser().parse_args(["explain", "--lose"]).lose == ""
+    assert parser().parse_args(["explain", "--lose"]).lose == []

@@ -76,7 +76,7 @@ def _of_names(run: Rehearsal, addresses: Mapping[str, Collection[str]]) -> Itera
 
 def _of_service(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
     name, mode = service.spec.name, mode_of(service.spec)
-    here = [task for task in evacuation.tasks_on(run.before, service, run.node.id) if is_running(task)]
+    here = [task for task in evacuation.tasks_on(run.before, service, run.nodes[0].id) if is_running(task)]
     if not here:
         return
     kept, _lost = survivors(run, service)
@@ -104,7 +104,7 @@ def _of_service(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
 def _of_host_ports(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
     """Such a port answers only on its task's host, and a task that has moved may not return."""
     moving = [
-        task for task in evacuation.tasks_on(run.before, service, run.node.id) if mobility.may_move(service, task)
+        task for task in evacuation.tasks_on(run.before, service, run.nodes[0].id) if mobility.may_move(service, task)
     ]
     ports = sorted({f"{port}/{protocol}" for task in moving for protocol, port in host_ports(task)})
     if ports and any(map(is_running, run.replacements.get(service.id, ()))):

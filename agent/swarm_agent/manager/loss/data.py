@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from swarm_agent.manager.backups import survivors as backups
+from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.manager.orchestrator.slots import is_replicated_by_slots
 from swarm_agent.manager.predicates import is_live, mode_of
 from swarm_agent.manager.scheduler.mobility import host_folders
-from swarm_agent.manager.volumes.records import by_name, found_on, names_of
-from swarm_agent.model.backups import BackupState, Snapshot
+from swarm_agent.manager.volumes.records import by_name, found_on, hostname, names_of
+from swarm_agent.model.backups import STATE, BackupState, Snapshot
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -20,6 +20,7 @@ from swarm_agent.model.words import age_text
 from .rehearsal import Rehearsal
 from .replicas import SPREAD, is_replica
 from .services import survivors
+from .way_back import commands, more_managers, surviving_backup, way_back
 
 _OWN_DATA = f"keep the data in a volume with {LABEL}={MANAGED} and backups, or set {LABEL}={LOCAL} if it need not last"
 
@@ -28,41 +29,65 @@ def _age(run: Rehearsal, backup: Snapshot) -> str:
     return f"{age_text((run.now - parse_rfc3339(backup.time)) / SECOND)} old"
 
 
+def _backup_text(run: Rehearsal, backup: Snapshot) -> str:
+    kind = "dump" if backup.dump else "backup"
+    return f"has {f'an off-site {kind}' if backup.offsite else f'a {kind}'} that is {_age(run, backup)}"
+
+
 def of_managers(run: Rehearsal) -> Iterator[LossFinding]:
     count = f"{run.managers_left} of {run.managers} managers"
     if run.has_quorum:
         yield LossFinding("quorum", "", OK, f"the quorum holds with {count}")
         return
-    text = f"the quorum is lost with {count} left: other hosts' tasks keep running, but nothing can change or move"
-    remedy = "run three managers" if run.managers < 3 else "start the managers that are down"
-    yield LossFinding("quorum", "", BAD, text, remedy, "the quorum")
-    if run.managers > 1:
-        return
-    if backup := backups.state_backup(run.before, run.node.id):
-        text = f"the cluster's state has a backup that is {_age(run, backup)}"
-        yield LossFinding("state", "", WARNING, text, "after the loss, run restore.yml", "the state's last changes")
+    if not run.is_total:
+        text = f"the quorum is lost with {count} left: other hosts' tasks keep running, but nothing can change or move"
+        yield LossFinding("quorum", "", BAD, text, more_managers(run), "the quorum")
+    if run.leaves_no_manager:
+        yield _of_state(run)
+
+
+def _of_state(run: Rehearsal) -> LossFinding:
+    if backup := surviving_backup(run, STATE):
+        text, remedy = f"the cluster's state {_backup_text(run, backup)}", f"after the loss, run {way_back(run)}"
+        return LossFinding("state", "", WARNING, text, remedy, "the state's last changes")
+    if run.leaves_no_host:
+        text, remedy = "the cluster's state, with its secrets, has no backup off the site", _offsite_remedy(run, STATE)
     else:
         text = "the cluster's state, with its secrets, has no backup on another host that the cluster knows of"
-        yield LossFinding("state", "", BAD, text, "schedule one with `swarmctl state set`", "the cluster's state")
+        remedy = "schedule one with `swarmctl state set`"
+    return LossFinding("state", "", BAD, text, remedy, "the cluster's state")
+
+
+def _offsite_remedy(run: Rehearsal, volume_id: str) -> str:
+    if offsite.setting(run.before) is None:
+        return "copy the backups to S3 or SFTP with `swarm offsite set`"
+    health = offsite_health.health(run.before, volume_id, run.now)
+    return f"the off-site copy lacks it: {health.reason or health.problem or health.state}; see `swarm offsite status`"
 
 
 def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossFinding:
-    name, recover = volume.name, f"swarmctl volume recover {run.host}"
+    name, recover = volume.name, f"swarmctl volume recover {hostname(run.before, volume.node_id)}"
     if any(is_replica(run, user, name) for user in users):
         remedy = f"after a loss for good, `{recover} --empty` replaces the slot"
         return LossFinding("volume", name, OK, f"volume {name} is replicated by slots on other hosts", remedy)
-    backup = backups.volume_backup(run.before, volume.id, run.node.id)
+    backup = surviving_backup(run, volume.id)
     if backup is not None:
-        how = f"`{recover} --empty`, and load the dump" if backup.dump else f"`{recover}`"
-        text = f"volume {name} has a {'dump' if backup.dump else 'backup'} that is {_age(run, backup)}"
-        cost, remedy = f"the last changes of volume {name}", f"after the loss, run {how}"
+        text, cost = f"volume {name} {_backup_text(run, backup)}", f"the last changes of volume {name}"
+        if not commands(run):
+            remedy = "without the cluster's state, only restic reads it; keep its password elsewhere"
+        else:
+            remedy = (
+                f"after the loss, run {f'`{recover} --empty`, and load the dump' if backup.dump else way_back(run)}"
+            )
     else:
-        text, cost = f"volume {name} has no backup on another host", f"all data of volume {name}"
-        remedy = (
-            f"run `swarmctl volume backup {name}`; its repository must not be a folder of this host"
-            if run.before.get(BackupState, volume.id)
-            else "give its service backups, such as with swarm.backup.repository=cluster"
-        )
+        where = "off the site" if run.leaves_no_host else "on another host"
+        text, cost = f"volume {name} has no backup {where}", f"all data of volume {name}"
+        if not run.before.get(BackupState, volume.id):
+            remedy = "give its service backups, such as with swarm.backup.repository=cluster"
+        elif len(run.nodes) > 1 or run.leaves_no_host:
+            remedy = _offsite_remedy(run, volume.id)
+        else:
+            remedy = f"run `swarmctl volume backup {name}`; its repository must not be a folder of this host"
     if _is_one_of_several(run, name, users):
         if any(says_replicated(user.spec.labels) for user in users):
             text = f"{text}; too few of the slots that replicate it run on other hosts"
@@ -82,16 +107,24 @@ def unmanaged(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
     if service.spec.labels.get(LABEL) == LOCAL:
         return
     view, user = run.before, service.spec.name
-    here = [task for task in view.find(Task, service_id=service.id) if task.node_id == run.node.id]
+    here = [task for task in view.find(Task, service_id=service.id) if task.node_id in run.ids]
     is_everywhere = mode_of(service.spec).is_per_node and survivors(run, service)[0] > 0
     for name in sorted(names_of(view, service)):
-        volume, found = by_name(view, name), found_on(view, run.node.id, name)
-        is_here = found.exists and not found.external if found else any(name in mounts_of(task) for task in here)
+        volume, is_here = by_name(view, name), any(_has(run, node_id, name, here) for node_id in run.ids)
         if is_here and not (volume and volume.node_id):
             text = f"volume {name} is not managed: it has no backup, and on another host {user} runs without this data"
             yield LossFinding(
                 "volume", name, WARNING if is_everywhere else BAD, text, _OWN_DATA, f"all data of volume {name}"
             )
     for path in sorted({path for task in here if is_live(task) and not is_everywhere for path in host_folders(task)}):
-        text = f"{user} mounts {path} of this host; unless that is shared storage, other hosts have other files or none"
+        text = (
+            f"{user} mounts {path} of {run.these}; unless that is shared storage, other hosts have other files or none"
+        )
         yield LossFinding("folder", path, WARNING, text, _OWN_DATA, f"the files in {path}")
+
+
+def _has(run: Rehearsal, node_id: str, volume: str, tasks: Sequence[Task]) -> bool:
+    """Whether the node has the volume's data: by its report, or else by its tasks."""
+    if found := found_on(run.before, node_id, volume):
+        return found.exists and not found.external
+    return any(task.node_id == node_id and volume in mounts_of(task) for task in tasks)

@@ -18,21 +18,23 @@ _FLOAT = "point the name at a floating address (swarm_router_address) or at a lo
 
 def findings(run: Rehearsal, names: Mapping[str, Collection[str]]) -> Iterator[LossFinding]:
     """`names`: each with its addresses in DNS."""
-    if not is_router(run.node):
+    if not any(map(is_router, run.nodes)):
         return
     routers = run.after.find(Node, router="yes")
     others = [node for node in routers if not node_is_lost(node)]
     floating = {one.address: bool(one.holders or one.standby) for one in floating_addresses(run.after)}
     alive = {address for node in others for address in _addresses(node)} | set(filter(floating.get, floating))
     dead = {*floating, *(address for node in routers for address in _addresses(node))} - alive
-    own = {*floating, *_addresses(run.node)} - alive
+    own = floating.keys() | set().union(*map(_addresses, run.nodes))
+    own -= alive
     for name, addresses in ((name, set(names[name])) for name in sorted(names)):
         if not others:
-            yield LossFinding("name", name, BAD, f"{name} loses its only router", f"add a router, and {_FLOAT}", name)
+            text = f"{name} loses {'its only router' if len(run.nodes) == 1 else 'all its routers'}"
+            yield LossFinding("name", name, BAD, text, f"add a router, and {_FLOAT}", name)
         elif addresses & own and addresses <= dead:
-            yield LossFinding("name", name, BAD, f"{name} points only to this host", _FLOAT, name)
+            yield LossFinding("name", name, BAD, f"{name} points only to {run.these}", _FLOAT, name)
         elif addresses & own:
-            text = f"{name} also points to this host, so some clients wait or fail"
+            text = f"{name} also points to {run.these}, so some clients wait or fail"
             yield LossFinding("name", name, WARNING, text, _FLOAT, f"some requests for {name}")
         elif not addresses and name.endswith(".test") and any(floating.values()):
             # RFC 6761 reserves these names, so DNS is not expected to know them.

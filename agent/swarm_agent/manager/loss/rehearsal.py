@@ -1,4 +1,4 @@
-"""Runs the real orchestrator and scheduler on a copy of the state in which one node is down.
+"""Runs the real orchestrator and scheduler on a copy of the state in which some nodes are down.
 
 It assumes what the store cannot tell: a replacement gets its addresses, a registry answers, and the program starts.
 """
@@ -6,8 +6,9 @@ It assumes what the store cannot tell: a replacement gets its addresses, a regis
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from msgspec.structs import replace
 
@@ -23,27 +24,52 @@ from swarm_agent.manager.scheduler.core import Scheduler, SchedulerCore
 from swarm_agent.model.objects import Node, Service, Stored, Task, TaskStatus, Version
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_agent.model.words import listed
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader, Tables, creations
 
 BATCH = 1000
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Rehearsal:
     """The state before and after. `replacements`: the new tasks by service id; each runs, or its error says why not."""
 
-    node: Node
+    nodes: Sequence[Node]
     now: int
     before: Reader
     after: Reader
     managers_left: int
     managers: int
     replacements: dict[str, list[Task]]
+    jointly: bool = False  # the question is about a set of hosts, even if the cluster has only one
+
+    @cached_property
+    def ids(self) -> set[str]:
+        return {node.id for node in self.nodes}
 
     @property
     def host(self) -> str:
-        return self.node.description.hostname or self.node.id
+        """The lost hosts in a sentence."""
+        return listed(sorted(node.description.hostname or node.id for node in self.nodes))
+
+    @property
+    def these(self) -> str:
+        return "this host" if len(self.nodes) == 1 else "these hosts"
+
+    @cached_property
+    def leaves_no_host(self) -> bool:
+        return self.ids >= {node.id for node in self.before.all(Node) if not node_is_lost(node)}
+
+    @property
+    def is_total(self) -> bool:
+        """Whether the question is about the loss of all hosts. Only the data is then worth a finding."""
+        return self.jointly and self.leaves_no_host
+
+    @property
+    def leaves_no_manager(self) -> bool:
+        """A manager that is down already may be gone too."""
+        return all(map(node_is_lost, self.after.find(Node, manages="yes")))
 
     @property
     def has_quorum(self) -> bool:
@@ -58,13 +84,14 @@ def copy_of(objects: Iterable[Stored]) -> Tables:
     return tables
 
 
-def rehearse(tables: Tables, node: Node, now: int) -> Rehearsal:
+def rehearse(tables: Tables, nodes: Sequence[Node], now: int, *, jointly: bool = False) -> Rehearsal:
     """The tables stay as they are."""
     tx = Tx(tables, {}, Version(), rfc3339(now))
-    tx.update(replace(node, status=replace(node.status, state="down")))
+    for node in nodes:
+        tx.update(replace(node, status=replace(node.status, state="down")))
     managers = tx.find(Node, manages="yes")
-    result = Rehearsal(node, now, tables.view(), tx, sum(map(_votes, managers)), len(managers), {})
-    if result.has_quorum and (new := _replace(tx, node, now)):
+    result = Rehearsal(nodes, now, tables.view(), tx, sum(map(_votes, managers)), len(managers), {}, jointly)
+    if result.has_quorum and (new := _replace(tx, sorted(result.ids), now)):
         result.replacements.update(_run(tx, new, now))
     return result
 
@@ -82,7 +109,7 @@ def rehearse_reboot(tables: Tables, node: Node, now: int) -> Rehearsal:
     replacements = _run(tx, new, now) if new else {}
     tx.update(replace(paused, status=replace(node.status, state="down")))
     managers = tx.find(Node, manages="yes")
-    return Rehearsal(node, now, tables.view(), tx, sum(map(_votes, managers)), len(managers), replacements)
+    return Rehearsal([node], now, tables.view(), tx, sum(map(_votes, managers)), len(managers), replacements)
 
 
 def _run(tx: Tx, new: list[str], now: int) -> dict[str, list[Task]]:
@@ -101,15 +128,16 @@ def _votes(node: Node) -> bool:
     return status is not None and status.reachability != "unreachable" and not node_is_lost(node)
 
 
-def _replace(tx: Tx, node: Node, now: int) -> list[str]:
+def _replace(tx: Tx, lost: list[str], now: int) -> list[str]:
     """Returns the ids of the new tasks."""
-    new, rng = list[str](), random.Random(node.id)
-    affected = dict.fromkeys(task.service_id for task in tx.find(Task, node_id=node.id) if is_live(task))
+    new, rng = list[str](), random.Random("".join(lost))
+    there = [task for node_id in lost for task in tx.find(Task, node_id=node_id)]
+    affected = dict.fromkeys(task.service_id for task in there if is_live(task))
     for service in filter(None, (tx.get(Service, id_) for id_ in affected)):
         plan = ServicePlan(tx, service, now=now, rng=rng)
         known = set(plan.tasks)
         for tasks in plan.slots().values():
-            if any(task.node_id == node.id and is_live(task) for task in tasks):
+            if any(task.node_id in lost and is_live(task) for task in tasks):
                 heal(plan, tasks)
         for task in [task for task in plan.tasks.values() if task.id not in known]:
             plan.change(task, status=TaskStatus(state=TaskState.PENDING))

@@ -20,7 +20,7 @@ SPREAD = "start the slots that are down, and give each its own host with `swarmc
 def slots_elsewhere(run: Rehearsal, service: Service) -> int:
     """How many slots are up on other hosts."""
     tasks = filter(is_live, run.before.find(Task, service_id=service.id))
-    running = {task.slot for task in tasks if is_running(task) and task.node_id != run.node.id}
+    running = {task.slot for task in tasks if is_running(task) and task.node_id not in run.ids}
     return len(running.difference(down_slots(run.before, service)))
 
 

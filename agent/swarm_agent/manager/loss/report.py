@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
+from msgspec.structs import replace
+
+from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes.records import usage
 from swarm_agent.model.depends_on import STACK
-from swarm_agent.model.losses import OK, SEVERITIES, WARNING, HostLoss, LossFinding, LossReport
+from swarm_agent.model.losses import BAD, OK, SEVERITIES, WARNING, HostLoss, LossFinding, LossReport
 from swarm_agent.model.objects import Node, Service, Stored
 from swarm_agent.model.volumes import Volume
 from swarm_agent.model.words import counted, listed
+from swarm_agent.store.view import Tables
 
 from . import data, names, services
 from .rehearsal import Rehearsal, copy_of, rehearse
+from .way_back import commands
 
 _KINDS = ("quorum", "volume", "state", "service", "image", "folder", "name")
 
@@ -40,9 +45,8 @@ def predict(
     nodes.sort(key=lambda node: (node.manager_status is None, not view.find(Volume, node_id=node.id)))
     users, hosts = usage(view), list[HostLoss]()
     for node in nodes:
-        run = rehearse(tables, node, now)
-        found = sorted(_findings(run, users, addresses, stack), key=_rank)
-        hosts.append(HostLoss(node.id, run.host, found[0].severity, found))
+        run = rehearse(tables, [node], now)
+        hosts.append(_loss(run, users, addresses, stack))
         if not has_time():
             break
     hosts.sort(key=lambda host: (_rank(host.findings[0])[:2], host.hostname))
@@ -53,7 +57,32 @@ def predict(
             f"{summary}; {counted(unchecked, 'host was', 'hosts were')} not checked",
             min(worst, WARNING, key=SEVERITIES.index),
         )
-    return LossReport(worst, summary, hosts, unchecked)
+    return LossReport(worst, summary, hosts, unchecked, only is None and _lacks_offsite_copy(tables, users, now))
+
+
+def predict_together(objects: Sequence[Stored], addresses: Addresses, now: int, nodes: Sequence[Node]) -> LossReport:
+    """Rehearse the loss of these nodes at one time."""
+    tables = copy_of(objects)
+    run = rehearse(tables, nodes, now, jointly=True)
+    loss = _loss(run, usage(tables.view()), addresses, "")
+    if run.is_total:
+        loss = replace(loss, hostname="all hosts")
+    return LossReport(loss.severity, _summary([loss], "", is_all=False), [loss], 0)
+
+
+def _loss(run: Rehearsal, users: Mapping[str, list[Service]], addresses: Addresses, stack: str) -> HostLoss:
+    found = sorted(_findings(run, users, addresses, stack), key=_rank)
+    return HostLoss(",".join(sorted(run.ids)), run.host, found[0].severity, found, commands(run))
+
+
+def _lacks_offsite_copy(tables: Tables, users: Mapping[str, list[Service]], now: int) -> bool:
+    """Whether the cluster has volumes, the off-site copy is off, and no other repository keeps them and the state."""
+    view = tables.view()
+    if offsite.setting(view) is not None:
+        return False
+    found = list(_findings(rehearse(tables, view.all(Node), now, jointly=True), users, {}, ""))
+    has_data = any(one.kind == "volume" for one in found)
+    return has_data and any(one.severity == BAD and one.kind in ("volume", "state") for one in found)
 
 
 def _rank(finding: LossFinding) -> tuple[int, int, str]:
@@ -68,11 +97,12 @@ def _findings(
         if is_of(stack, service):
             yield from services.findings(run, service)
             yield from data.unmanaged(run, service)
-    for volume in run.before.find(Volume, node_id=run.node.id):  # includes those that move there
+    for volume in run.before.all(Volume):
         using = users.get(volume.name, [])
-        if volume.node_id == run.node.id and (not stack or any(is_of(stack, one) for one in using)):
+        if volume.node_id in run.ids and (not stack or any(is_of(stack, one) for one in using)):
             yield data.of_volume(run, volume, using)
-    yield from names.findings(run, addresses)
+    if not run.is_total:
+        yield from names.findings(run, addresses)
 
 
 def _summary(hosts: Sequence[HostLoss], stack: str, *, is_all: bool) -> str:

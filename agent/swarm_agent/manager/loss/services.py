@@ -22,6 +22,7 @@ from swarm_agent.model.words import counted, listed
 
 from .rehearsal import Rehearsal
 from .replicas import SPREAD, can_spare
+from .way_back import more_managers, way_back
 
 _ROOM = "add a host, or relax the service's constraints, reservations or limit of replicas for a node"
 
@@ -30,7 +31,13 @@ def findings(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
     if is_run(service):
         return
     name = service.spec.name
-    if any(run.node.id in image.holders for image in missing_images(run.after, service)):
+    loses_image = any(run.ids.intersection(image.holders) for image in missing_images(run.after, service))
+    if run.is_total:  # every service stops, and no second copy of an image would help
+        if loses_image:
+            text, remedy = f"no registry has the image of {name}", "after the restore, deploy its project again"
+            yield LossFinding("image", name, WARNING, text, remedy, f"the image of {name}")
+        return
+    if loses_image:
         remedy = "`swarmctl image copies` says why there is no second copy; or push it to a registry"
         text = f"no registry and no other host has the image of {name}"
         yield LossFinding("image", name, BAD, text, remedy, f"the image of {name}")
@@ -39,7 +46,7 @@ def findings(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
         yield LossFinding("image", name, WARNING, text, remedy, f"perhaps service {name}")
     if not mode_of(service.spec).is_job:
         yield from _tasks(run, service)
-    elif schedule(service.spec.labels) and may_run_on(service, run.node) and not _has_other_host(run, service):
+    elif schedule(service.spec.labels) and _loses_its_hosts(run, service):
         yield LossFinding("service", name, BAD, f"no other host may run the scheduled job {name}", _ROOM, f"job {name}")
 
 
@@ -53,15 +60,16 @@ def _doubt_about_images(run: Rehearsal, service: Service) -> str:
     return ""
 
 
-def _has_other_host(run: Rehearsal, service: Service) -> bool:
-    return any(accepts_tasks(node) and may_run_on(service, node) for node in run.after.all(Node))
+def _loses_its_hosts(run: Rehearsal, service: Service) -> bool:
+    has_other = any(accepts_tasks(node) and may_run_on(service, node) for node in run.after.all(Node))
+    return not has_other and any(may_run_on(service, node) for node in run.nodes)
 
 
 def survivors(run: Rehearsal, service: Service) -> tuple[int, int]:
-    """How many slots keep running on other hosts, and how many are only on the lost one."""
+    """How many slots keep running on other hosts, and how many are only on the lost ones."""
     mode, tasks = mode_of(service.spec), list(filter(is_live, run.before.find(Task, service_id=service.id)))
-    kept = {slot_of(task, mode) for task in tasks if task.node_id != run.node.id and is_running(task)}
-    lost = {slot_of(task, mode) for task in tasks if task.node_id == run.node.id and occupies_node(task)}
+    kept = {slot_of(task, mode) for task in tasks if task.node_id not in run.ids and is_running(task)}
+    lost = {slot_of(task, mode) for task in tasks if task.node_id in run.ids and occupies_node(task)}
     return len(kept), len(lost - kept)
 
 
@@ -93,14 +101,14 @@ def _tasks(run: Rehearsal, service: Service) -> Iterator[LossFinding]:
 def _obstacle(run: Rehearsal, service: Service, task: Task | None) -> tuple[str, str]:
     """Why a slot stays empty, and the remedy. `task`: its replacement."""
     if not run.has_quorum:
-        return "without a quorum, no task is replaced", "run three managers"
+        return "without a quorum, no task is replaced", more_managers(run)
     if task is None:
         if mode_of(service.spec).is_per_node:
             return "it runs on no other host", _ROOM
         return "its restart policy allows no replacement", "give it the restart policy `any` or `always`"
-    if volumes := [one.name for one in owned(StoreLedger(run.after), task) if one.node_id == run.node.id]:
+    if volumes := [one.name for one in owned(StoreLedger(run.after), task) if one.node_id in run.ids]:
         if not is_replicated_by_slots(service):
-            remedy = f"after the loss, run `swarmctl volume recover {run.host}`; a replicated database needs no help"
+            remedy = f"after the loss, run {way_back(run)}; a replicated database needs no help"
         elif says_replicated(service.spec.labels):
             remedy = SPREAD
         else:

@@ -1,0 +1,58 @@
+"""`swarm explain --lose`, the module swarm_loss_info and a deployment's last line, against the agent's API."""
+
+import pytest
+
+from swarm_agent.api.calls import CALLS, ApiCall
+from tests.unit.api.kit import make_node
+from tests.unit.overview import kit
+
+from .test_history import shop  # noqa: F401
+
+SECOND, NAMED_ALL = make_node("node00000000000000000000b", "second"), make_node("node00000000000000000000c", "all")
+
+
+async def add(door, *objects):
+    await door.store.update(lambda tx: [tx.create(one) for one in objects])
+
+
+async def test_all_means_every_host_also_if_a_host_has_that_name(shop):  # noqa: F811
+    await add(shop.door, SECOND)
+    assert "name no other with it" in await shop("explain --lose all second", code=1)
+    assert "not found" in await shop("explain --lose second typo", code=1)
+    await add(shop.door, NAMED_ALL)
+    told = await shop("explain --lose all")
+    assert "If all hosts are lost:" in told and f"swarm explain --lose {NAMED_ALL.id}" in told
+    assert "If all is lost:" in await shop(f"explain --lose {NAMED_ALL.id}")
+    told = await shop("explain --lose all --lose second")
+    assert "If all and second are lost:" in told and "  swarm host replace second" in told
+
+
+async def test_a_deployment_ends_with_the_missing_offsite_copy(shop):  # noqa: F811
+    assert "off-site" not in await shop.deploy(1)
+    await add(shop.door, SECOND, kit.volume("data", SECOND))
+    told = await shop.deploy(2)
+    *_, last = (line for line in told.splitlines() if not line.startswith("warning:"))  # stderr comes afterwards
+    assert told.count("off-site") == 1 and "has no off-site copy" in last
+
+
+async def test_an_older_manager_is_not_asked_about_one_host_instead(shop, module, monkeypatch):  # noqa: F811
+    monkeypatch.setitem(CALLS, ("GET", "/swarm-agent/v1/joint-loss"), ApiCall(on_manager=""))  # answers 404
+    assert "only one host at a time" in await shop("explain --lose all", code=1)
+    assert "too old" in (await module("swarm_loss_info", all_nodes=True))["msg"]
+
+
+async def test_the_module_predicts_each_several_and_all(swarm, module):
+    await add(swarm, SECOND, NAMED_ALL, kit.volume("data", SECOND))
+    assert len((await module("swarm_loss_info"))["losses"]) == 3
+    [loss] = (await module("swarm_loss_info", nodes=["all"], check=True))["losses"]
+    assert (loss["node_ids"], loss["severity"]) == ([NAMED_ALL.id], "ok")
+    told = await module("swarm_loss_info", nodes=["all", "second"])
+    assert told["summary"] == "Losing all and second would cost all data of volume data"
+    assert "the cluster's state" in (await module("swarm_loss_info", all_nodes=True))["summary"]
+    assert "at least one node" in (await module("swarm_loss_info", nodes=[]))["msg"]
+
+
+@pytest.mark.parametrize("query", ["", "?nodes=", "?nodes=a,,b", "?nodes=second&all=1"])
+async def test_a_joint_loss_needs_either_nodes_or_all(swarm, query):
+    status, answer = await swarm.call("GET", f"/swarm-agent/v1/joint-loss{query}")
+    assert status == 400 and "give either nodes" in answer["message"]

@@ -112,10 +112,10 @@ class ClusterNode:
     @property
     def error(self) -> str:
         """Why this host's membership is broken, and what to do; empty when it works."""
-        if not self._failure and self._membership is not None and self._membership.certificates.expired:
-            return self._membership.expiry.problem
         if not self._failure and self._membership is not None and self._membership.session.unwanted.is_set():
             return errors.HOST_REMOVED
+        if not self._failure and self._membership is not None and self._membership.certificates.expired:
+            return self._membership.expiry.problem
         return self._failure or (self._membership.role.obstacle if self._membership is not None else "")
 
     @property

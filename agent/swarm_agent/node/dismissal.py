@@ -34,11 +34,14 @@ from swarm_agent.model.quorum import ManagerPosition
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
+from . import expired_manager
+
 log = logging.getLogger(__name__)
 
 PERIOD = 5.0  # seconds between rounds
 FIRST_PATIENCE = 2.0  # seconds; about as long as the first election, so a dead member hardly delays a start
 PATIENCE = 5.0  # seconds for an answer in later rounds
+CERTIFICATE_RETRY = 0.2  # seconds between checks whether an expired certificate has a temporary successor
 CALL_LOST_FOR = 30 * 24 * 3600.0  # seconds; by then the address of a lost server belongs to someone else
 
 
@@ -69,6 +72,7 @@ class DismissalWatch:
         self._told: set[str] = set()
         self._task: asyncio.Task[None] | None = None
         self.checked = asyncio.Event()
+        self._is_refused = False  # in this round; see expired_manager.py
         self.dismissed = False
 
     def start(self) -> None:
@@ -110,18 +114,30 @@ class DismissalWatch:
 
     async def _run(self) -> None:
         while not self.dismissed:
+            if self._lacks_certificate():
+                await asyncio.sleep(CERTIFICATE_RETRY)
+                continue
+            self._is_refused = False
             seconds = PATIENCE if self.checked.is_set() else FIRST_PATIENCE
             try:
                 asking = [self._ask(address, seconds) for address in self._unheard_members()]
                 await asyncio.gather(*asking, *map(self._tell, self._lost_managers()))
             except Exception:  # keep watching
                 log.exception("cannot compare this manager with the others")
-            self.checked.set()
+            if not self._is_refused:
+                self.checked.set()
             await asyncio.sleep(PERIOD)
+
+    def _lacks_certificate(self) -> bool:
+        """The first round would ask nobody."""
+        is_due = not self.checked.is_set() and bool(self._unheard_members())
+        return is_due and expired_manager.cannot_ask(self._manager.certificates)
 
     async def _ask(self, address: str, seconds: float) -> None:
         if (other := await self.exchange(address, seconds)) is not None:
             self.heed(other)
+            if other.has_leader and await expired_manager.is_refused(self._manager.certificates, address, seconds):
+                self._is_refused = True
 
     async def _tell(self, address: str) -> None:
         if await self.exchange(address, PATIENCE) is not None:

@@ -53,6 +53,11 @@ def test_a_member_with_an_expired_certificate_joins_again():
     assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
 
 
+def test_a_manager_with_an_expired_certificate_is_not_asked_if_another_works():
+    found = plan(m=expired("2") | {"control_available": True}, other=MANAGER)
+    assert (found["problem"], found["seed"], found["newcomers"]) == ("", "other", ["m"])
+
+
 def test_only_a_removed_node_is_told_to_leave_after_an_expiry():
     assert "swarm leave --force" in plan(m=MANAGER, w=expired("9"))["problem"]
     for manager, advice in (

@@ -14,9 +14,10 @@ from swarm_agent.identity.state import StateFolder
 from swarm_agent.management.management_client import RemoteError, call, request_readmission
 from swarm_agent.manager.control import nodes as node_control
 from swarm_agent.manager.control import roots
-from swarm_agent.model.errors import BadRequest, ClusterError, Unavailable
+from swarm_agent.model.errors import HOST_REMOVED, BadRequest, ClusterError, Unavailable
 from swarm_agent.model.management import ReadmissionRequest
 from swarm_agent.model.objects import Node, NodeStatus
+from swarm_agent.model.quorum import QuorumRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest
 from swarm_agent.model.specs import CAConfig, SwarmSpec
 from swarm_agent.model.times import parse_rfc3339
@@ -168,7 +169,8 @@ async def test_a_root_rotation_ends_after_the_return(site):
     following = Authority.create(NOW - 150 * DAY)
     wanted = CAConfig(signing_ca_cert=following.cert, signing_ca_key=following.key)
     await site.write(lambda tx: tx.update(roots.with_root_of(tx.cluster(), wanted, NOW)))
-    await until(lambda: all(authority.signed_by(site.stored(n).cert, following.cert) for n in site.nodes), PATIENCE)
+    issuer = roots.tls_info("", following.cert).cert_issuer_public_key
+    await until(lambda: all(site.node(n).description.tls_info.cert_issuer_public_key == issuer for n in site.nodes))
     link = site.nodes["m1"].manager().cluster.cross_signed
     await site.stop("m1", "m2")
     site.root = following
@@ -222,13 +224,38 @@ async def test_a_demoted_manager_returns_as_a_worker_whatever_its_token(site):
     assert site.stored("m3").identity.role == "worker"
 
 
-async def test_a_forced_new_cluster_works_with_an_expired_certificate(site):
-    await site.form("m2")
-    await site.age("m1", "m2")
+async def test_former_managers_form_no_second_cluster_after_a_recovery(site, caplog):
+    await site.form("m2", "m3")
+    await site.age("m1", "m2", "m3")
+    survivor = await site.start("m1")
+    await until(lambda: survivor._membership.certificates.temporary, PATIENCE)
+    await survivor.recover_quorum(QuorumRequest(lost=[site.ids["m2"], site.ids["m3"]]))
+    await site.active("m1")
+    caplog.clear()
+    caplog.set_level("INFO")
+    former = [await site.start(name) for name in ("m2", "m3")]
+    await until(lambda: all(node.error == HOST_REMOVED and not node.is_manager for node in former), PATIENCE)
+    assert "is now the leader" not in caplog.text
+
+
+async def test_former_managers_do_not_renew_each_other_after_a_forced_new_cluster(site, caplog):
+    await site.form("m2", "m3")
+    await site.age("m1", "m2", "m3")
     survivor = await site.start("m1")
     await until(lambda: survivor._membership.certificates.temporary, PATIENCE)
     await survivor.init(InitRequest(force_new_cluster=True))
     await site.active("m1")
+    caplog.clear()
+    caplog.set_level("INFO")
+    former = [await site.start(name) for name in ("m2", "m3")]
+    await until(lambda: any(node.manager().raft.is_leader for node in former), PATIENCE, despite=(Unavailable,))
+    await asyncio.sleep(1)  # a leader's loops would have started
+    assert all("run `swarm init`" in node.error for node in former)
+    for node in former:
+        await node.join(site.request(site.tokens.manager))
+    await site.active("m2", "m3")
+    await until(lambda: not any(node.is_manager for node in former), PATIENCE)
+    assert "is now the leader" not in caplog.text
 
 
 async def test_without_the_roots_key_a_forced_new_cluster_changes_nothing(site):

@@ -28,6 +28,7 @@ def membership_plan(hosts, managers, settings=None):
     inside = {name: hosts[name] for name, state in states.items() if state not in ("inactive", "absent")}
     ruling = [name for name, info in inside.items() if info.get("control_available")]
     ruling.sort(key=lambda name: managers.index(name) if name in managers else len(managers))
+    ruling.sort(key=lambda name: bool(hosts[name].get("expired")))  # such a one may have an outdated state
     seed = ruling[0] if ruling else next(iter(managers), "")
     nodes = {node["id"]: node for node in hosts.get(seed, {}).get("nodes") or []}
     routers = {router["id"]: router["state"] for router in hosts.get(seed, {}).get("routers") or []}

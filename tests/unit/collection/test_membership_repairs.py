@@ -2,6 +2,8 @@
 
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
 
+from swarm_agent.model.errors import CERTIFICATES_EXPIRED
+
 AS_IT_IS = {"availability": "", "labels": {}}
 NODES = [{"id": id, "role": role, **AS_IT_IS} for id, role in (("1", "manager"), ("2", "worker"))]
 MANAGER = {"local_state": "active", "control_available": True, "node_id": "1", "node_ids": ["1", "2"], "nodes": NODES}
@@ -67,3 +69,20 @@ def test_only_a_removed_node_is_told_to_leave_after_an_expiry():
     ):
         found = plan(m=manager, w=expired("2"))
         assert advice in found["problem"] and "leave" not in found["problem"] and not found["found"]
+
+
+async def test_the_module_joins_with_the_token_alone_and_does_not_leave(door, module, monkeypatch):
+    node, options = door.node, {"state": "joined", "join_token": "SWMTKN-w", "remote_addrs": ["10.1.1.1:2377"]}
+    node.local_state, node.node_id, node.error = "error", "2", f"{CERTIFICATES_EXPIRED} More words."
+    assert (await module("swarm_info"))["expired"] is True
+    assert (await module("swarm_cluster", check=True, **options))["actions"] == ["replaced the expired certificate"]
+    assert "agent is too old" in (await module("swarm_cluster", **options))["msg"]  # this node refuses, as 0.6 does
+
+    async def join(request):
+        node.joined.append(request)
+        node.local_state, node.error = "active", ""
+
+    monkeypatch.setattr(node, "join", join)
+    told = await module("swarm_cluster", advertise_addr="10.1.1.2", **options)
+    assert (told["changed"], told["node_id"]) == (True, "2")
+    assert [(one.join_token, one.advertise_addr, one.availability) for one in node.joined] == [("SWMTKN-w", "", "")]

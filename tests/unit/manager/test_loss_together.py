@@ -8,6 +8,7 @@ from swarm_agent.manager.loss.report import predict_together
 from swarm_agent.model.backups import CLUSTER, STATE, OffsiteCopy
 from swarm_agent.model.objects import FeatureLevel
 from swarm_agent.model.offsite import OFFSITE, Offsite
+from tests.named_commands import check, in_text
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 
@@ -22,6 +23,9 @@ def lose(nodes, *objects):
     told = predict_together([A, B, C, FeatureLevel(id=FeatureLevel.ID, level=5), *objects], {}, kit.NOW, nodes)
     [loss] = told.hosts
     assert all(one.remedy and one.cost for one in loss.findings if one.severity != "ok")
+    for command in loss.commands:
+        [(_, named)] = in_text(f"`{command}`")
+        check(named)
     return told.summary, {one.kind: f"{one.severity}: {one.text}" for one in loss.findings}, loss.commands
 
 

@@ -14,7 +14,8 @@ description:
   - V(present) creates a cluster if the host is not in one. If the host is a manager, it applies the settings.
   - V(joined) joins a cluster with a token; V(left) leaves it.
   - With V(joined), a clone of another host drops the copied identity and joins as a new node. A member that reaches no
-    manager gets O(remote_addrs) and keeps its identity.
+    manager gets O(remote_addrs) and keeps its identity. So does one whose certificate has expired; it needs
+    O(join_token).
   - Omitted settings are not changed.
 version_added: 0.1.0
 author:

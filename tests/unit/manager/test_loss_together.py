@@ -83,7 +83,7 @@ def test_only_a_cluster_with_data_at_risk_hears_of_the_offsite_copy():
     assert not report(*DATABASE, backups("data-id", BUCKET), backups(STATE, BUCKET)).no_offsite_copy
 
 
-def test_a_state_backup_on_a_remaining_worker_needs_the_playbook():
+def test_a_state_backup_on_a_remaining_worker_is_recovered_there():
     [command] = lose([A, B, C], W, backups(STATE, "/backups", disk="w"))[2]
-    assert command.startswith("ansible-playbook swarm.cluster.restore -e swarm_backup_repository=/backups")
+    assert command == "swarm recover --repository /backups --password-file FILE"
     assert lose([A, B, C], backups(STATE, "/shared"))[2] == ["swarm restore /shared SERVER... --password-file FILE"]

@@ -26,11 +26,11 @@ def commands(run: Rehearsal) -> list[str]:
         return []
     setting = offsite.setting(run.before)
     repository = setting.repository if setting is not None and backup.offsite else state.plan.repository
-    if repository == CLUSTER or (backup.hostname and not backup.offsite):  # only a remaining worker has it
-        options = f"-e swarm_backup_repository={repository} -e swarm_backup_key_file=FILE"
-        return [f"ansible-playbook swarm.cluster.restore {options}"]
-    keys = "" if repository.startswith("/") else " --keys-file FILE"
-    return [f"swarm restore {repository} SERVER...{keys} --password-file FILE"]
+    keys = "" if repository == CLUSTER or repository.startswith("/") else " --keys-file FILE"
+    if run.leaves_no_host:
+        return [f"swarm restore {repository} SERVER...{keys} --password-file FILE"]
+    where = "" if repository == CLUSTER else f" --repository {repository}"
+    return [f"swarm recover{where}{keys} --password-file FILE"]
 
 
 def way_back(run: Rehearsal) -> str:

@@ -154,7 +154,7 @@ class OffsiteJob:
                     for batch in _batches(wanted):
                         await staged.copy_from(place.location, batch)
             if missing(local, there):
-                self.step(f"copying the backups of {self.part.name} off the site")
+                self.step("copying the backups")
                 tags = {SOURCE: source[:16], WRITER: self.order.writers[-1]}
                 for batch in _batches(missing(await staged.snapshots(), there)):
                     await staged.add_tags(batch, tags)

@@ -50,6 +50,8 @@ _MISSING = re.compile(
 WRONG_KEYS = r"does not exist in our records|signature we calculated does not match"
 _HOPELESS = re.compile(rf"retrying after.*({WRONG_KEYS}|The specified bucket does not exist)".encode())
 """Errors that newer versions would retry for 15 minutes."""
+_FRAME = re.compile(r"^\S+\n\t\S+:\d+$", re.MULTILINE)
+"""A frame of the stack that restic prints after an error that it did not expect, such as a full disk."""
 _ADVICE = {
     "read-only file system": "add the folder to swarm_backup_folders in the inventory, and run site.yml",
     "wrong password": "the secret in swarm.backup.password must hold the password that created the repository",
@@ -59,6 +61,7 @@ _ADVICE = {
         "restic 0.14 cannot create a repository with keys that are limited to a prefix; "
         "run restic init there once, with a newer restic or with keys for the whole bucket"
     ),
+    "SSH_FX_FAILURE": "the server may be full",
     "already locked": "another restic uses the repository, or has left a lock that expires after 30 minutes",
 }
 _ALONE = ("unshare", "--pid", "--fork", "--kill-child")
@@ -265,7 +268,7 @@ async def _end_if_stalled(pid: int, limit: asyncio.Timeout) -> None:
 def _summary(errors: str) -> str:
     """The last few lines that say something. With --json, newer versions print their last error as JSON."""
     lines = []
-    for line in errors.partition("Is there a repository")[0].splitlines():
+    for line in _FRAME.sub("", errors).partition("Is there a repository")[0].splitlines():
         lines.append(line.rpartition('"message":"')[2].removesuffix('"}').replace("\\n", " ").strip())
     return "; ".join([line.removeprefix("Fatal: ")[:200] for line in dict.fromkeys(lines) if line][-3:])
 

@@ -12,6 +12,7 @@ from swarm_agent.api import offsite as api
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.backups import offsite as host_side
+from swarm_agent.backups import restic
 from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup_messages import Access, BackupReport, JobProgress, Part, PartResult
@@ -223,6 +224,16 @@ def test_only_what_the_same_source_had_and_no_rule_keeps_expires():
 def test_the_backups_of_an_unknown_writer_are_no_part_of_the_series():
     found = {saved(1): {}, saved(2): {"writer": "first"}, saved(3): {"writer": "trial"}}
     assert [it.series for it in host_side.as_listed(found, ["first", "second"])] == ["other-cluster", "db", "db"]
+
+
+def test_the_stack_that_restic_prints_on_a_full_disk_does_not_hide_the_error():
+    errors = (
+        "Write: no space left on device\n"
+        "github.com/restic/restic/internal/backend/local.(*Local).Save\n"
+        "\tgithub.com/restic/restic/internal/backend/local/local.go:170\n"
+        "runtime.goexit\n\truntime/asm_amd64.s:1594\n"
+    )
+    assert restic._summary(errors) == "Write: no space left on device"
 
 
 @pytest.fixture

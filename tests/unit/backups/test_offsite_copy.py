@@ -16,9 +16,9 @@ from swarm_agent.api.message import Request
 from swarm_agent.backups import state_files
 from swarm_agent.cli import main
 from swarm_agent.cli.client import Agent, CommandError
-from swarm_agent.manager.backups import jobs, offsite, offsite_health
+from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.manager.control import levels
-from swarm_agent.model.backups import STATE, Job, JobAction
+from swarm_agent.model.backups import STATE
 from swarm_agent.model.errors import kind_of, message_of
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume_messages import DataOrigin
@@ -154,18 +154,14 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     with pytest.raises(CommandError, match="has no state backups, but this cluster was restored"):
         await site.set(f"{server[0]}-mistyped", server[1])
 
-    listing = await bench.store.update(lambda tx: jobs.start_offsite_listing(tx, bench.volume(), bench.loop._rng))
-    await site.until(lambda: bench.state().job is None)
-    assert (listing.hostname, bench.state().outcomes[0].error) == ("host3", "")
-    (saved,) = offsite.snapshots(bench.store.view(), bench.state())
-    job = Job(id="restore", action=JobAction.RESTORE, node_id="host2", snapshot=saved, recovery=True)
-    await bench.store.update(lambda tx: jobs.begin(tx, bench.volume(), replace(job, started_at=tx.now)))
-    await site.until(lambda: bench.volume().node_id == "host2")
-    assert (site.hosts["host2"].home / "backups/restore/data/file").read_text() == "rows"
-    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)
-
     before = sorted((tmp_path / "far").rglob("*"))
-    await site.back_up("of a trial")
+    await site.settle()
+    assert (await site.job("backups/refresh")).error == ""
+    job = (await bench.restore(Node="host2", ReplaceGeneration=1))["Job"]
+    await site.until(lambda: bench.volume().node_id == "host2")
+    assert (site.hosts["host2"].home / "backups" / job / "data/file").read_text() == "rows"
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)
+    await site.until(lambda: bench.state().last.number == 2)  # a recovery from there is followed by a backup
     await site.settle()
     assert sorted((tmp_path / "far").rglob("*")) == before
 

@@ -13,7 +13,9 @@ from swarm_agent.cli import backup_jobs
 from swarm_agent.cli.client import CommandError
 from swarm_agent.cli.main import build_parser, console_for, execute
 from swarm_agent.manager.control import levels
-from swarm_agent.model.objects import Node
+from swarm_agent.model.backups import BackupState, OffsiteCopy
+from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.offsite import OFFSITE, Offsite
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
@@ -109,6 +111,17 @@ async def test_the_volume_goes_to_the_folder_with_its_newest_backup(bench, backu
     entry = await planned(bench)
     assert (entry["Hostname"], entry["Snapshot"]["Job"], entry["Place"]) == (newer, "b", f"/mnt/backups on {newer}")
     assert f"recover it on {newer}" in (await planned(bench, node=older))["Problem"]
+
+
+async def test_the_off_site_twin_of_a_backup_can_be_named(bench, backup):
+    twin = replace(backup, id="f" * 64, hostname=None, offsite=True)
+    await bench.store.update(lambda tx: tx.create(Offsite(id=OFFSITE, repository="/far", paused=True)))
+    plan = replace(bench.state().plan, repository="cluster")
+    await bench.store.update(lambda tx: tx.delete(Service, tx.all(Service)[0].id))
+    await bench.change(BackupState, "db", plan=plan, offsite=OffsiteCopy(snapshots=[twin]))
+    assert [it["ID"] for it in (await bench.call("GET", f"{V1}/volumes/db/backups"))["Elsewhere"]] == [twin.id]
+    await bench.restore(Snapshot="ffff", ReplaceGeneration=1)
+    assert bench.state().job.offsite
 
 
 async def test_a_series_that_began_after_the_state_was_saved_is_the_newest(bench, backup):

@@ -37,10 +37,12 @@ def readable(view: Reader, state: BackupState, volume: Volume, node_id: str = ""
 
 
 def unlisted(view: Reader, state: BackupState, volume: Volume) -> list[Snapshot]:
-    """The backups that are only off the site, or that a search has found in a former repository."""
-    jobs = {it.job for it in state.snapshots}
+    """The backups outside the volume's repository. A copy of one inside counts only while the data is lost, because
+    a user needs its id if the other is damaged."""
+    ids = {it.id for it in state.snapshots}
+    jobs = set() if records.data_is_lost(view, volume) else {it.job for it in state.snapshots}
     found = (*readable(view, state, volume), *offsite.snapshots(view, state))
-    return newest_first({it.job: it for it in found if it.job not in jobs}.values())
+    return newest_first({it.id: it for it in found if it.id not in ids and it.job not in jobs}.values())
 
 
 def newest(state: BackupState, volume: Volume, snapshots: Iterable[Snapshot]) -> Snapshot | None:

@@ -110,7 +110,9 @@ def _print_what_to_keep(console: Console, found: Json, password_file: Path | Non
     console.print(f"  the password  {password}", soft_wrap=True)
     if password_file is None:
         console.print("The cluster never shows that password. To test your copy of it, add --password-file FILE.")
-    console.print(f"See {DISASTERS_PAGE}.")
+    console.print(f"If all hosts are lost ({DISASTERS_PAGE}):")
+    restore = f"swarm restore {found['Repository']} SERVER... --keys-file FILE --password-file FILE"
+    console.print(f"  {restore}", soft_wrap=True)
 
 
 def status(agent: Agent, console: Console, as_json: bool) -> None:

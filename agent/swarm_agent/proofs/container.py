@@ -23,7 +23,7 @@ HARMLESS = frozenset((
 ))  # fmt: skip
 """The engine's default capabilities, which a service may drop and add again, and the one for locked memory."""
 
-CPU_SHARES = 128  # a task has 1024
+CPU_SHARES = 512  # half of a task's; with cgroup v2, older runtimes make it a fifth
 FIRST_TO_GO = 1000  # the kernel ends such a process before all others when memory runs out
 HOSTNAME = "proof"
 

@@ -26,6 +26,14 @@ def spare_memory() -> int:
     return int(fields["MemAvailable"].split()[0]) * 1024 - MEMORY_RESERVE
 
 
+def crowded_seconds() -> float:
+    """For how long any process has waited for a processor since the host's start; 0 if the kernel does not say."""
+    try:
+        return int(Path("/proc/pressure/cpu").read_text().split()[4].removeprefix("total=")) / 1e6
+    except (OSError, ValueError, IndexError):
+        return 0.0
+
+
 def spare_space(folder: Path) -> int:
     """The bytes that a proof may write before the disk counts as short."""
     disk = shutil.disk_usage(folder)

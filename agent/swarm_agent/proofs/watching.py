@@ -16,10 +16,12 @@ from swarm_agent.backups import dump
 from swarm_agent.engine import EngineRefusal, decoded, refusal
 from swarm_agent.worker.engine_calls import Engine
 
-from .headroom import Postponed
+from .headroom import Postponed, crowded_seconds
 from .verdicts import Reach, StartResult
 
 PAUSE, LONGEST_PAUSE = 0.5, 5.0  # seconds between checks; it grows with the wait
+CROWDED = 0.25
+"""What a second counts while the processors are busy. The container yields to tasks, and must not fail for that."""
 OUTPUT_BYTES, OUTPUT_LINES = 1 << 16, 6  # what is kept of the end of an output
 
 
@@ -44,17 +46,17 @@ async def observe(engine: Engine, container: str, wanted: Expectation, *, has_ow
         if error.status == 404:
             raise
         return StartResult(Reach.ENDED, fault="the service's container did not start", output=str(error))
-    began, said, is_ready = time.monotonic(), "", False
+    began, said, is_ready, spent = _clock(), "", False, 0.0
     while True:
-        left = began + wanted.seconds - time.monotonic()
+        left = (wanted.seconds - spent) / CROWDED
         if wanted.check:
             patience = max(min(left, wanted.check_seconds or left), LONGEST_PAUSE)
             is_ready = bool(wanted.ready) and (await _run(engine, container, wanted.ready, patience))[0]
             has_passed, said = await _run(engine, container, wanted.check, patience)
             if has_passed:
-                return StartResult(Reach.PASSED, time.monotonic() - began)
+                return StartResult(Reach.PASSED, _clock() - began)
         state = (await engine.get(dict[str, Any], f"/containers/{container}/json"))["State"]
-        spent = time.monotonic() - began
+        spent = _clock() - began
         if state.get("OOMKilled") and not has_own_limit:
             raise Postponed("the service needs more memory than the host can spare")
         if not state["Running"]:
@@ -65,7 +67,11 @@ async def observe(engine: Engine, container: str, wanted: Expectation, *, has_ow
                 return StartResult(Reach.RUNS, spent)
             fault = f"{wanted.name} did not succeed within {wanted.seconds:.0f} s"
             return StartResult(Reach.RUNS, spent, fault, said or await _log(engine, container))
-        await asyncio.sleep(min(max(PAUSE, spent / 10), LONGEST_PAUSE, wanted.seconds - spent))
+        await asyncio.sleep(min(max(PAUSE, spent / 10), LONGEST_PAUSE))
+
+
+def _clock() -> float:
+    return time.monotonic() - (1 - CROWDED) * crowded_seconds()
 
 
 async def _run(engine: Engine, container: str, arguments: Sequence[str], seconds: float) -> tuple[bool, str]:

@@ -184,7 +184,7 @@ async def test_a_good_backup_passes_on_another_host(with_rows, bench):
     await with_rows.declare(verify_command=QUERY, verify_within="1m")
     outcome = await with_rows.verify()
     assert outcome.verdict == "checked", outcome
-    await with_rows.declare(verify_command=QUERY.replace("notes", "orders"), verify_within="5s")
+    await with_rows.declare(verify_command=QUERY.replace("notes", "orders"), verify_within="2s")
     assert "the command did not succeed" in (await with_rows.verify()).reason
     assert bench.proofs().state == "failed"
 
@@ -238,12 +238,8 @@ async def test_a_database_that_quietly_begins_anew_fails_the_proof(with_rows):
 
 async def test_a_check_that_needs_the_network_or_is_missing_gives_a_weaker_result(with_rows, bench):
     await with_rows.save()
-    for check, reason in (
-        (NEEDS_NETWORK, "may need the network"),
-        (NEEDS_NETWORK, "may need"),
-        ("", "no health check"),
-    ):
-        await with_rows.declare(check, verify_within="2s")
+    for check, reason in ((NEEDS_NETWORK, "may need the network"), ("", "no health check")):
+        await with_rows.declare(check, verify_within="1s")
         outcome = await with_rows.verify()
         assert (outcome.verdict, bench.proofs().problem) == ("started", "")
         assert reason in outcome.reason
@@ -276,7 +272,7 @@ async def test_the_copy_has_its_files_and_nothing_of_the_host(cluster, bench, tm
         service={"swarm.task.privileged": "true", "swarm.task.pid": "host", "swarm.task.devices": "/dev/null:/dev/x"},
         volumes="/data",
         verify_command=f"{look}; false",
-        verify_within="8s",
+        verify_within="4s",
     )
     await cluster.save()
     started = await bench.verify()

@@ -60,7 +60,7 @@ def merge_shared(options: argparse.Namespace) -> None:
 
 
 class _Omitted(str):
-    """An empty default or constant. argparse converts it like a value that the user has typed."""
+    """An empty default. argparse converts it like a value that the user has typed."""
 
 
 def refuse_empty_targets(parser: argparse.ArgumentParser) -> None:
@@ -69,7 +69,6 @@ def refuse_empty_targets(parser: argparse.ArgumentParser) -> None:
         if action.dest.partition(" ")[0] in _TARGETS and action.nargs != 0:
             action.type = _not_empty(action.type if callable(action.type) else str)
             action.default = _Omitted() if action.default == "" else action.default
-            action.const = _Omitted() if action.const == "" else action.const  # a flag without its optional value
 
 
 def _not_empty(convert: Callable[[str], Any]) -> Callable[[str], Any]:

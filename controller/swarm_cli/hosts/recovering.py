@@ -100,7 +100,7 @@ def _list_as_manager(operation: Operation, server: Server) -> None:
     """Otherwise the next `swarm init` would demote it."""
     if server.is_manager:
         return
-    joining._grant_access(operation, [dataclasses.replace(server, is_manager=True)])
+    joining.grant_access(operation, [dataclasses.replace(server, is_manager=True)])
     path = operation.cluster.inventory
     try:
         clusters.write(path, inventory.moved(operation.text(), server.name, "workers", "managers"))

@@ -25,7 +25,7 @@ PORT = 8123
 IMPORT_BUSYBOX = """
 root=$(mktemp -d) && mkdir $root/bin && cp /usr/bin/busybox $root/bin/ &&
 for applet in sh httpd uname wget; do ln -s busybox $root/bin/$applet; done &&
-tar --create --directory $root . | docker import - processor
+tar --create --directory $root . | docker import - processor-$(uname -m)
 """
 SERVER = ("sh", "-c", "uname -m > /index.html && exec httpd -f -h /")
 
@@ -58,7 +58,8 @@ def first(lab: Lab, arm: ArmHost, tmp_path_factory: pytest.TempPathFactory) -> H
 def start(first: Host, name: str, processor: str, *options: str) -> dict[str, str]:
     """Run a server that answers with its processor's name, and return its task."""
     place = ("--constraint", f"node.platform.arch=={processor}", "--network", "mixed")
-    first.docker("service", "create", "--detach", "--name", name, *place, *options, "processor", *SERVER)
+    image = f"processor-{processor}"  # a service is pinned to one image, and runs only on that image's platform
+    first.docker("service", "create", "--detach", "--name", name, *place, *options, image, *SERVER)
     [task] = eventually(lambda: running(first, name), timeout=PATIENCE, every=2)
     return task
 

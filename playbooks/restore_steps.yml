@@ -66,6 +66,7 @@
         data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
         listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
         swarmctl: "{{ restore_swarmctl }}"
+        timeout: 300
       when: inventory_hostname == restore_first
       register: restore_state
 

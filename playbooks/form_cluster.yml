@@ -56,7 +56,7 @@
       ansible.builtin.debug:
         msg: "{{ form_former }}"
       run_once: true
-      when: "'replace_coming' not in groups and form_former | length > 0"
+      when: "'replace_coming' not in groups and not form_restores | default(false) and form_former | length > 0"
       vars:
         form_former: >-
           {{ form_result.nodes | default([]) | swarm.cluster.namesake_warnings }}

@@ -74,6 +74,7 @@
   ansible.builtin.import_playbook: form_cluster.yml
   vars:
     form_hosts: "{{ 'all:!all' if ansible_check_mode else 'managers:workers' }}"
+    form_restores: true  # the next play removes the old nodes
 
 - name: Restore the volumes and turn the backups on
   hosts: "{{ 'all:!all' if ansible_check_mode else 'managers[0]' }}"

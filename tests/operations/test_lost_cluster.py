@@ -1,6 +1,6 @@
 """All hosts of the tutorial's cluster are lost, and `swarm restore` brings it back from a real S3 server.
 
-One new server has an old name and address, and the other has neither. The user's machine has no restic, and it still
+Two servers replace three. One has an old name and address, and the other has neither. The user's machine still
 remembers the lost cluster. The tests are the steps of one story.
 """
 
@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3000)]
 
-OLD, NEW = ("host1", "host2"), ("host2", "host3")
+OLD, NEW = ("host1", "host2", "host3"), ("host2", "host4")
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +33,7 @@ def repository(notes: NotesCluster) -> str:
     notes.write()
     newest = notes.run(f"swarm volume backups {VOLUME} --json").json["Snapshots"][0]["Time"]
     eventually(lambda: copies(notes)[VOLUME]["Last"]["Time"] == newest, 300, every=1)
-    notes.renew("host3")
+    notes.renew("host4")
     return repository
 
 
@@ -46,18 +46,20 @@ def restore(notes: NotesCluster, repository: str, *names: str) -> str:
 
 
 def test_it_refuses_while_the_original_runs(notes: NotesCluster, repository: str) -> None:
-    refused = notes.run(restore(notes, repository, "host3"), code=1).err
+    refused = notes.run(restore(notes, repository, "host4"), code=1).err
     assert "its manager host1 answers" in refused and "--trial" in refused
-    assert notes.lab.host("host3").docker("info --format {{.Swarm.LocalNodeState}}").out == "inactive"
+    assert notes.lab.host("host4").docker("info --format {{.Swarm.LocalNodeState}}").out == "inactive"
     assert [cluster["name"] for cluster in notes.run("swarm cluster ls --json").json] == ["default"]
 
 
 def test_one_command_brings_the_last_backup_back(notes: NotesCluster, repository: str) -> None:
     notes.lose(*OLD)
     notes.renew("host2")
-    said = notes.run(restore(notes, repository, *NEW)).out
+    done = notes.run(restore(notes, repository, *NEW))
+    said = done.out
+    assert "host replace" not in done.err
     assert f"Volume {VOLUME} gets backup" in said and "Project notes needs `swarm deploy`" in said
-    assert f"Point notes.test to {notes.lab.host('host2').address}, {notes.lab.host('host3').address}" in said
+    assert f"Point notes.test to {notes.lab.host('host2').address}, {notes.lab.host('host4').address}" in said
     notes.run("swarm deploy")
     notes.check(*NEW)
     assert "fast" in [node["labels"].get("disk") for node in notes.run("swarm host ls --json").json]

@@ -36,7 +36,7 @@ SECOND_NAME = "restored"
 """The cluster's name if this machine remembers other servers under the usual one. They may be alive."""
 
 _ADDRESS_LINE = re.compile(r"(?m)^ *ansible_host: *[\"']?([^\s\"']+)")
-_UNTOUCHED = "nothing was restored. The first server keeps the engine and the agent that have read the repository."
+_UNTOUCHED = "this run has restored nothing. The first server keeps the engine and the agent that read the repository."
 
 
 def restore(
@@ -213,7 +213,7 @@ def _ask(plan: Result, options: argparse.Namespace, output: Output) -> bool:
     if plan["refusals"]:
         raise ClientError("\n".join([*map(in_own_terms, plan["refusals"]), f"So {_UNTOUCHED}"]))
     if options.dry_run:
-        output.line(f"This was a dry run, so {_UNTOUCHED}")
+        output.line(f"Because of --dry-run, {_UNTOUCHED}")
         return False
     try:
         output.confirm("Restore the cluster?", options.yes)
@@ -231,7 +231,7 @@ def _without_texts(plan: Result) -> Result:
 def _conclude(cluster: Cluster, done: Result, is_trial: bool, output: Output) -> None:
     """A trial does not become the current cluster, because the next deployment is meant for the original."""
     lacks = ", but some services do not run yet" if done["services"] or done["waiting"] else ""
-    output.heading(f"The cluster {cluster.name} is restored{' as a trial' if is_trial else ''}{lacks}.")
+    output.heading(f"The cluster is {'restored as a trial' if is_trial else 'back'}{lacks}.")
     output.line(f"Its inventory is {cluster.inventory}")
     if is_trial:
         output.line(f"Reach it with --cluster {cluster.name}. To keep it, run this command again without --trial.")

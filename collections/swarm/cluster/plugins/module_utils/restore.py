@@ -117,7 +117,7 @@ class Restore:
             command = [self._params["swarmctl"], "state", action, *options, "--", *arguments]
             code, output, errors = self._module.run_command([*command, self._params["repository"]])
         if code:
-            reason = errors.strip().removeprefix("swarmctl: ")
+            reason = errors.strip().removeprefix("swarmctl: ").removeprefix("found no state backup; ")
             for theirs, ours in _ADVICE.items():
                 reason = reason.replace(theirs, ours)
             raise ClientError(f"cannot read the state backup: {reason}")

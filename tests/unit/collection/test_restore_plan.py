@@ -116,6 +116,16 @@ def test_the_agent_reads_the_mark_as_the_module_writes_it():
         assert restoring.is_paused(labels) == (stage == restore_plan.PAUSED)
 
 
+def test_a_later_state_backup_is_the_originals_unless_the_backups_are_on_again():
+    newest = msgspec.to_builtins(STATE)
+
+    def signs(stage, newest_at_the_start):
+        return restore_plan.later_backups(newest, restore_plan.Progress(stage, "chosen", newest_at_the_start))
+
+    assert "state backup at 2030-01-01T08:30:00Z" in signs(restore_plan.PAUSED, "earlier")[0]
+    assert signs(restore_plan.PAUSED, STATE.id) == signs(restore_plan.RESUMED, "earlier") == []
+
+
 def test_only_names_that_lead_elsewhere_must_change():
     hosts = [host("a", "10.9.0.1", reached="198.51.100.1"), host("b", "10.9.0.2", router=False)]
     found = {"right.test": ["198.51.100.1"], "half.test": ["192.0.2.1", "198.51.100.1"], "none.test": []}

@@ -125,13 +125,8 @@ class Restore:
 
     def _signs(self, saved: Json, progress: Progress | None) -> list[str]:
         own = {host["address"] for host in self._hosts}
-        signs = restore_signs.signs_of_life(saved["Contents"], own, progress is not None)
-        if progress and progress.stage == PAUSED and saved["Newest"]["ID"] != progress.newest:
-            signs.append(
-                f"it has made a state backup at {saved['Newest']['Time'][:19]}Z, after these servers got theirs. If it "
-                "was lost since, restore that one on empty servers"
-            )
-        return signs
+        answers = restore_signs.signs_of_life(saved["Contents"], own, progress is not None)
+        return answers + restore_plan.later_backups(saved["Newest"], progress)
 
     # --- the cluster -------------------------------------------------------------------------------------------------
 

@@ -46,6 +46,16 @@ def progress_in(labels: Mapping[str, str]) -> Progress | None:
     return Progress(*words) if len(words) == len(Progress._fields) else None
 
 
+def later_backups(newest: Json, progress: Progress | None) -> list[str]:
+    """A sign that the original has run since the restore began: a paused cluster writes no state backup there."""
+    if progress is None or progress.stage != PAUSED or newest["ID"] == progress.newest:
+        return []
+    return [
+        f"it has made a state backup at {newest['Time'][:19]}Z, after these servers got theirs. If it was lost "
+        "since, restore that one on empty servers"
+    ]
+
+
 def strangers(hosts: Sequence[Json], node_ids: Sequence[str]) -> list[str]:
     """The hosts that are in a cluster, but are none of these nodes of an unfinished restore."""
     members = [host for host in hosts if host["local_state"] not in ("absent", "inactive")]

@@ -63,7 +63,8 @@ def recover(
         # At once, so that no command uses a lost manager that returns while this one is interrupted.
         _remember(operation, servers, plan["host"])
         if plan["action"] != FORGET:
-            report = operation.play("recover", quorum_agreed=plan, recover_agreed=volumes, **variables)
+            agreed = {**plan, "lines": []}  # Ansible would read a host's error text as a template
+            report = operation.play("recover", quorum_agreed=agreed, recover_agreed=volumes, **variables)
             plan = fact(report, "quorum_plan")
             show_nodes(report.nodes, output)
             show_done(fact(report, "recovery_done"), output)

@@ -11,6 +11,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | 4 | 0.6 | kept folders; the return to former data; Compose's tasks; histories; runs; rules of routes; DNS-01 |
 | 5 | 0.7 | merged folders; a stack's repository; host namespaces; tmpfs options; sign-in pages and preflights |
 | | | encryption of all traffic; the hosts' checks; planned reboots; numbers of backups |
+| | | the off-site copy; proofs of backups; backups before migrations; the search for backups |
 """
 
 from __future__ import annotations

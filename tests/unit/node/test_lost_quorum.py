@@ -1,11 +1,18 @@
 """The agent's part of `swarm recover`, with whole managers on loopback: the report, and the return of lost managers."""
 
 import asyncio
+import io
 
 import msgspec
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.quorum import Quorum
+from ansible_collections.swarm.cluster.plugins.module_utils.quorum_plan import plan
 from msgspec.structs import replace
 
+from swarm_agent.cli.client import Agent, CommandError
+from swarm_agent.cli.cluster import status
+from swarm_agent.cli.main import console_for
 from swarm_agent.management.management_client import RemoteError, call
 from swarm_agent.manager.control.nodes import remove_node
 from swarm_agent.model.errors import HOST_REMOVED, BadRequest, Conflict, Unavailable
@@ -17,6 +24,7 @@ from swarm_agent.node.dismissal import DismissalWatch, is_dismissed
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.worker.worker import Worker
 from tests.support.waiting import until
+from tests.unit.api.kit import open_door
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port
 
@@ -210,3 +218,31 @@ async def test_a_worker_takes_over_from_a_state_backup_and_the_only_manager_yiel
     await group.start("h1")
     await until(lambda: not group["h1"].is_manager and group.ids["h1"] in group.halted)
     await until(lambda: [peer.addr for peer in group["h3"].remote_managers()] == [report.address])
+
+
+async def test_the_modules_steps_bring_the_second_survivor_back_as_a_manager(group, tmp_path):
+    await group.form(managers=4)
+    await group.lose("h3", "h4")
+    addresses = {f"h{number}": [f"127.0.0.{number}"] for number in range(1, 5)}
+    (tmp_path / "first").mkdir()
+    async with (
+        open_door(tmp_path / "first", tmp_path / "no.sock", group["h1"]) as first,
+        open_door(tmp_path, tmp_path / "no.sock", group["h2"]) as second,
+    ):
+        with pytest.raises(CommandError, match="`swarm recover`"):
+            await asyncio.to_thread(status, Agent(first.path), console_for(shown := io.StringIO()))
+        assert "a quorum needs 3 of 4 managers" in shown.getvalue()
+        steps = {name: Quorum(Client(str(door.path)), False, 60) for name, door in (("h1", first), ("h2", second))}
+
+        def planned():
+            return plan({name: it.inspect(str(tmp_path), "") for name, it in steps.items()}, addresses)
+
+        found = await asyncio.to_thread(planned)
+        assert (found["action"], found["lost_hosts"]) == ("force", ["h3", "h4"])
+        acting = steps[found["host"]]
+        assert sorted(await asyncio.to_thread(acting.restore, found["lost"])) == sorted(found["lost"])
+        assert (await asyncio.to_thread(planned))["action"] == "resume"
+        await asyncio.to_thread(acting.finish)
+        assert not acting.warnings and group["h1"].is_manager and group["h2"].is_manager
+        with pytest.raises(ClientError, match="has a quorum"):
+            await asyncio.to_thread(acting.restore, found["lost"])

@@ -9,9 +9,9 @@ from swarm_agent.manager.backups import cluster_state, comeback, findings, jobs,
 from swarm_agent.manager.backups import recovery as recoveries
 from swarm_agent.manager.backups.cluster_state import find_subject
 from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.predicates import is_drained
 from swarm_agent.manager.volumes import starts
-from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.manager.volumes.records import find_volume
 from swarm_agent.model import times
 from swarm_agent.model.backup_api import (

@@ -21,8 +21,8 @@ from swarm_agent.engine import EngineHttp
 from swarm_agent.images.origins import ImageOrigin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
+from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.images import holdings
-from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import NO_SWARM, BadRequest, NotFound, Unavailable, message_of
 from swarm_agent.model.image_copies import ImageRecord

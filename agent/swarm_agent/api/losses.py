@@ -13,13 +13,12 @@ import time
 from functools import partial
 
 from swarm_agent.manager.control import levels
-from swarm_agent.manager.control.lookup import find
+from swarm_agent.manager.control.lookup import find, find_node
 from swarm_agent.manager.control.routes import routed
 from swarm_agent.manager.loss import absence
 from swarm_agent.manager.loss.report import is_of, predict, predict_together
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.routes import probe
-from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.levels import V0_7

@@ -6,8 +6,8 @@ import random
 import time
 
 from swarm_agent.manager.backups.cluster_state import find_subject
+from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.proofs import runs, schedule
-from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.model.backup_api import Started
 from swarm_agent.model.proofs import ProofRequest
 from swarm_agent.store.tx import Tx

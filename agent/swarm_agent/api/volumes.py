@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.backups import cluster_state, offsite_health, places
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.control.backup_plans import Coverage
+from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.proofs import schedule
 from swarm_agent.manager.volumes import commands, listing, unmanaged
 from swarm_agent.manager.volumes.records import find_volume
@@ -112,7 +113,7 @@ async def remove(context: Context) -> Response:
 async def list_warnings(context: Context) -> Response:
     view, node = await context.store.read(), context.request.query.get("node", "")
     if node:
-        found = commands.find_node(view, node)
+        found = find_node(view, node)
         return json_response(unmanaged.drain_warnings(view, found.id) + _backups_on(view, found))
     return json_response(unmanaged.all_warnings(view))
 

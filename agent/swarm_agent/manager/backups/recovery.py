@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.lookup import candidates
+from swarm_agent.manager.control.lookup import candidates, find_node
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes import listing, records, targets
-from swarm_agent.manager.volumes.commands import find_node
 from swarm_agent.model.backup_api import Recovery
 from swarm_agent.model.backup_labels import REPOSITORY
 from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot

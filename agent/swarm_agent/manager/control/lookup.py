@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, TypeVar
 
+from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.model.errors import BadRequest, NotFound
 from swarm_agent.model.objects import Config, Node, Secret, Stored, Task
 from swarm_agent.store.view import Reader
@@ -19,6 +20,13 @@ def find(view: Reader, kind: type[T], term: str) -> T:
     if len(found) > 1:
         raise BadRequest(f"{kind.KIND} {term} is ambiguous ({len(found)} matches found)")
     return found[0]
+
+
+def find_node(view: Reader, term: str) -> Node:
+    """The node of this id or hostname. A host that has joined again shares its name with its former node, which is
+    down. Raises NotFound, BadRequest."""
+    up = [node for node in candidates(view, Node, term) if not node_is_lost(node)]
+    return up[0] if len(up) == 1 and up[0].description.hostname == term else find(view, Node, term)
 
 
 def candidates(view: Reader, kind: type[T], term: str) -> list[T]:

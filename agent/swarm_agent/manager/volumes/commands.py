@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.lookup import candidates, find
+from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
 from swarm_agent.manager.scheduler.pins import why_closed
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, NotFound
@@ -24,14 +24,6 @@ from swarm_agent.store.view import Reader
 from . import records
 from .records import by_name, check_idle, find_volume, found_on, holds, hostname, marker_of
 from .targets import Room, group_of, tasks_of
-
-
-def find_node(view: Reader, term: str) -> Node:
-    """The node of this id or hostname. A host that has joined again shares its name with its former node, which is
-    down. Raises NotFound, BadRequest."""
-    up = [node for node in candidates(view, Node, term) if not node_is_lost(node)]
-    return up[0] if len(up) == 1 and up[0].description.hostname == term else find(view, Node, term)
-
 
 # --- moves -----------------------------------------------------------------------------------------------------------
 

@@ -9,11 +9,11 @@ from swarm_agent.manager.backups.orders import orders_for
 from swarm_agent.model import session
 from swarm_agent.model.backup_labels import read_plan
 from swarm_agent.model.backups import BackupState, RepositoryCopy
-from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.objects import ManagerStatus, Node, Service
 from swarm_agent.model.proof_messages import ProofProgress, ProofReport, ProofResult
 from swarm_agent.model.proofs import ProofPhase, ProofState, ProofVerdict
 from swarm_agent.model.specs import NodeSpec, Placement
-from swarm_agent.model.volumes import Volume
+from swarm_agent.model.volumes import HostVolumes, Volume
 from tests.unit.backups.bench import HOUR, MINUTE, V1
 
 DAY = 24 * HOUR
@@ -121,6 +121,9 @@ async def test_only_a_manager_proves_the_state(bench):
     snapshot = replace(bench.state().last, series="cluster", dump=True)
     await bench.change(BackupState, "_state", snapshots=[snapshot], last=snapshot)
     assert "host2: it is no manager" in await bench.verify("_state", Node="host2", status=409)
+    await bench.change(Node, "host3", manager_status=ManagerStatus())
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id="host3")))
+    assert (await bench.verify("_state"))["Hostname"] == "host3"
 
 
 async def test_volumes_of_one_task_share_a_proof(bench):

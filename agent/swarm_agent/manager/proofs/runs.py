@@ -109,7 +109,7 @@ def _backups_of(view: Reader, names: tuple[str, ...]) -> list[tuple[BackupState,
             raise Conflict(f"the service also needs volume {name}, which has no backup of its files yet")
         if newest.is_from_elsewhere:
             raise Conflict(f"the newest backup of {name} is not in its present repository; make a new one")
-        if search.is_running(backups) or records.data_is_lost(view, volume):
+        if search.is_running(backups) or (volume.id != STATE and records.data_is_lost(view, volume)):
             raise Conflict(f"the data of volume {name} is lost, and its recovery goes first")
         try:
             plans.access(view, backups.plan, name)

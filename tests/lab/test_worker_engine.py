@@ -614,6 +614,14 @@ async def test_leaving_removes_everything_without_waiting_for_long_grace_periods
     assert not (bench.folder / "run" / "tasks").exists()
 
 
+async def test_a_removed_node_stops_its_tasks_and_keeps_their_containers(bench: Bench) -> None:
+    task = make_task(command=OBEDIENT)
+    bench.assign(task)
+    await bench.seen.state(task, TaskState.RUNNING)
+    await bench.worker.halt()
+    assert bench.inspect(task, "{{.State.Status}}") == "exited"
+
+
 async def test_the_node_is_described_by_its_engine(bench: Bench) -> None:
     found = await bench.worker.describe()
     assert found.platform.os == "linux" and found.platform.architecture

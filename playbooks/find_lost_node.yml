@@ -44,10 +44,10 @@
           volumes.
         quiet: true
 
-    # It needs no Python, which a reinstalled host may lack.
+    # It needs no Python, which a reinstalled host may lack. The file also lists the ids of all managers.
     - name: Look for the lost node's identity on the host
       ansible.builtin.raw: >-
-        grep -qsF {{ replace_lost | map('quote') | map('regex_replace', '^', '-e ') | join(' ') }}
+        grep -qsE {{ ('^ {0,2}"node_id": "(' ~ replace_lost | join('|') ~ ')"') | quote }}
         {{ (replace_state_dir ~ '/state.json') | quote }}
       delegate_to: "{{ target_node.host or inventory_hostname }}"
       check_mode: false

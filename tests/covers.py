@@ -63,6 +63,8 @@ ROWS = (
     ("S/project/*", "project_verbs"),
     ("S/manager.py S/connection.py S/endpoint.py P/plugin_utils/tunnel.py P/inventory/*", "ssh_ways"),
     ("S/hosts/* S/clusters.py", "one_command"),
+    ("S/hosts/replacing.py S/hosts/host_keys.py playbooks/replace_* playbooks/find_lost_*", "replaced_host"),
+    ("U/recovery* playbooks/tasks/recover_nodes.yml", "replaced_host"),
     ("playbooks/* roles/*", "playbook_lint"),
     ("playbooks/* roles/cluster/* roles/node/* U/membership.py", "site verbs"),
     ("roles/preflight/* U/preflight.py U/hostfacts.py U/supported.py", "preflight"),

@@ -61,6 +61,8 @@
 
 - name: Warn about the number of managers
   ansible.builtin.debug:
-    msg: "{{ groups['managers'] | default([]) | length | swarm.cluster.manager_warning }}"
+    msg: "{{ preflight_managers | length | swarm.cluster.manager_warning }}"
   run_once: true
-  when: (groups['managers'] | default([]) | length | swarm.cluster.manager_warning) | length > 0
+  when: (preflight_managers | length | swarm.cluster.manager_warning) | length > 0
+  vars:
+    preflight_managers: "{{ groups['managers'] | default([]) | difference(groups['replace_leaving'] | default([])) }}"

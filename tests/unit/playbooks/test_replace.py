@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from typing import Any
+
 from tests.unit.playbooks.conftest import Fleet
 
 REPLACE = "playbooks/replace_node.yml", "-e", "swarm_node=node2"
@@ -28,6 +31,7 @@ def test_the_lost_manager_is_demoted_before_the_new_one_joins(fleet: Fleet) -> N
 
 def test_check_mode_only_plans(fleet: Fleet) -> None:
     reinstalled(fleet, has_joined=True)
+    fleet.groups["managers"]["node2"] = with_identity(fleet, "id-node2", "id-former")
     done = fleet.play(*REPLACE, "--check")
     assert done.code == 0, done.text
     [call] = fleet.calls("swarm_recovery")
@@ -50,10 +54,16 @@ def test_a_host_that_runs_is_not_replaced(fleet: Fleet) -> None:
     assert done.code != 0 and "node2 runs and is in the cluster" in done.text and not fleet.calls("swarm_node")
 
 
-def test_a_host_that_is_only_cut_off_is_not_replaced(fleet: Fleet) -> None:
+def with_identity(fleet: Fleet, node_id: str, manager_id: str) -> dict[str, Any]:
+    """The variables of a host whose agent has saved this state."""
     (fleet.folder / "state").mkdir()
-    (fleet.folder / "state" / "state.json").write_text('{"NodeID": "id-node2"}')
-    own = {"swarm_agent_settings": {"state_dir": str(fleet.folder / "state")}}
+    state = {"node_id": node_id, "managers": [[manager_id, "10.0.0.1:2377"]]}
+    (fleet.folder / "state" / "state.json").write_text(json.dumps(state, indent=2))
+    return {"swarm_agent_settings": {"state_dir": str(fleet.folder / "state")}}
+
+
+def test_a_host_that_is_only_cut_off_is_not_replaced(fleet: Fleet) -> None:
+    own = with_identity(fleet, "id-node2", "id-node1")
     fleet.add("node1", member=True)
     fleet.add("node2", "workers", member=True, summary={"state": "down"}, inventory=own)
     done = fleet.play(*REPLACE)

@@ -124,6 +124,23 @@ async def test_the_off_site_twin_of_a_backup_can_be_named(bench, backup):
     assert bench.state().job.offsite
 
 
+async def test_a_failed_recovery_names_the_same_backup_off_the_site_and_then_an_older_one(bench, backup):
+    twin = replace(backup, id="f" * 64, hostname=None, offsite=True)
+    older = replace(twin, id="e" * 64, job="e", number=0)
+    await bench.store.update(lambda tx: tx.create(Offsite(id=OFFSITE, repository="/far", paused=True)))
+    await bench.store.update(lambda tx: tx.delete(Service, tx.all(Service)[0].id))
+    plan, own = replace(bench.state().plan, repository="cluster"), replace(backup, hostname=None)
+    await bench.change(BackupState, "db", plan=plan, snapshots=[own], offsite=OffsiteCopy(snapshots=[twin, older]))
+    for failing, text, other in ((own, "the same backup", twin), (twin, "an older backup", older)):
+        await bench.restore(Snapshot=failing.id, Node="host3", ReplaceGeneration=1)
+        await bench.finish("host3", error="a damaged file")
+        error = bench.state().outcomes[0].error
+        assert text in error and error.endswith(f"(swarmctl volume restore db {other.id[:8]} --node host3)")
+    await bench.restore(Snapshot=older.id, ReplaceGeneration=1)
+    await bench.finish(bench.state().job.node_id, error="a damaged file")
+    assert bench.state().outcomes[0].error == "a damaged file"
+
+
 async def test_a_series_that_began_after_the_state_was_saved_is_the_newest(bench, backup):
     await search(bench, {"host2": [later(backup, "b", series="db-7", generation=7), later(backup, "a")]})
     assert (await planned(bench))["Snapshot"]["Job"] == "b"

@@ -3,6 +3,7 @@
 # ruff: noqa: F811
 
 import os
+import re
 import shutil
 
 import pytest
@@ -15,7 +16,7 @@ from tests.unit.backups.test_cluster_repository import cluster  # noqa: F401
 from tests.unit.backups.test_offsite_copy import server, site  # noqa: F401
 from tests.unit.backups.test_search import level, swarmctl  # noqa: F401
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.timeout(900)]
 
 
 async def label(bench, **backup):
@@ -118,6 +119,19 @@ async def test_after_all_hosts_are_lost_the_off_site_copy_serves_and_keeps_that_
     await site.copied()
     assert [it.number for it in bench.state().offsite.snapshots] == [source.number + 1, source.number]
     assert (await swarmctl(bench, "backups db", site.until))[0].count("in the off-site copy") == 1
+
+
+async def test_the_command_in_the_error_recovers_a_backup_that_is_damaged_on_all_hosts(site, server, bench):
+    await site.back_up("far")
+    await site.set(*server)
+    await site.hosts["host1"].lose()
+    [host] = site.holders()
+    for pack in host.repository.glob("data/*/*"):
+        pack.write_bytes(bytes(pack.stat().st_size))
+    said, error = await swarmctl(bench, f"recover host1 --node {host.name} --yes", site.until)
+    [line] = re.findall(r"the same backup .*?\(swarmctl volume (.*?)\)", said)
+    assert "1 of 1 volume not recovered" in error
+    assert ((await swarmctl(bench, f"{line} --yes", site.until))[1], restored_text(site)) == ("", "far")
 
 
 async def test_the_off_site_copy_of_a_former_repository_is_asked_too(site, server, bench):

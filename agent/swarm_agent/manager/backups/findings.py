@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import BackupSearch, BackupState, SearchPlace, Snapshot, newest_first
+from swarm_agent.model.backups import BackupSearch, BackupState, Job, SearchPlace, Snapshot, newest_first
 from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volumes import Volume
@@ -105,9 +105,27 @@ def doubt(state: BackupState, volume: Volume, search: BackupSearch) -> str:
     return f"{'; '.join(failures)}. That may hide the newest backup: {way}; see {DISASTERS_PAGE}"
 
 
-def how_to_restore(volume: Volume, snapshot: Snapshot) -> str:
-    options = " --to NEW_VOLUME" * snapshot.dump + (f" --node {snapshot.hostname}" if snapshot.hostname else "")
+def how_to_restore(volume: Volume, snapshot: Snapshot, *, to: str = "", node: str = "") -> str:
+    to, node = to or "NEW_VOLUME" * snapshot.dump, snapshot.hostname or node
+    options = (f" --to {to}" if to else "") + (f" --node {node}" if node else "")
     return f"of {snapshot.time[:19]}Z (swarmctl volume restore {volume.name} {snapshot.id[:8]}{options})"
+
+
+def after_failure(view: Reader, state: BackupState, volume: Volume, job: Job) -> str:
+    """What to restore if this job's backup is damaged; "" if nothing is known.
+
+    The leader does not go on by itself: a worker could get the off-site keys by reporting a failure."""
+    if (failed := job.snapshot) is None:
+        return ""
+    known = [*readable(view, state, volume), *state.snapshots, *offsite.snapshots(view, state)]
+    twin = next((it for it in known if it.offsite and not failed.offsite and it.origin == failed.origin), None)
+    host = records.hostname(view, job.node_id)
+    if twin is not None:
+        return f"the off-site copy has the same backup {how_to_restore(volume, twin, to=job.to, node=host)}"
+    usable = {None, "", host}
+    earlier = [it for it in known if not it.dump and it.order < failed.order and it.hostname in usable]
+    older = newest(state, volume, earlier) if job.recovery else None
+    return f"there is an older backup {how_to_restore(volume, older, node=host)}" if older is not None else ""
 
 
 def asked(search: BackupSearch) -> str:

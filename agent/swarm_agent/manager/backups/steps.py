@@ -32,7 +32,7 @@ from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, jobs, offsite, places, restores, search
+from . import cluster_state, findings, jobs, offsite, places, restores, search
 from .health import due_after
 
 DOWN_FOR = 60.0
@@ -150,6 +150,8 @@ def _finished(
             return restores.commit(tx, state, volume, job, rng)
         except ClusterError as refusal:
             error = str(refusal)
+    elif job.action is JobAction.RESTORE and (other := findings.after_failure(tx, state, volume, job)):
+        error = f"{error.rstrip('.')}. If this backup is damaged, {other}"
     return jobs.ended(state, tx.now, error)
 
 

@@ -48,7 +48,7 @@ PAST: dict[type[Any], tuple[str, ...]] = {
         "updated_at", "scheduled_to", "rebalance", "job_status.last_execution", "update_status.started_at",
         "update_status.completed_at",
     ),
-    Node: ("updated_at",),
+    Node: ("updated_at", "renewed_at"),
     Volume: ("updated_at", "arriving_since", "move.started_at", "move.phase_at", "last_move.ended_at"),
     BackupState: (
         "updated_at", "scheduled_to", "covered_to", "job.started_at", "offsite.ended_at", "offsite.checked_at",

@@ -320,6 +320,30 @@ async def test_a_request_that_is_not_the_nodes_own_is_refused(site):
         await call("POST", managers[0], "/v1/readmit", tls.root_only_context(expired.root), msgspec.json.encode(body))
 
 
+async def test_an_old_disk_and_the_token_do_not_take_the_place_of_a_running_node(site):
+    await site.form("w")
+    await until(lambda: site.node("w").status.state == "ready", PATIENCE)
+    present, key = site.stored("w"), authority.new_key()
+    cert = site.root.issue(authority.new_signing_request(key), present.identity, NOW - 100 * DAY, 90 * DAY)
+    with pytest.raises(RemoteError, match="is connected with a later certificate"):
+        await request_readmission([site.addresses["m1"]], site.tokens.worker, changed(present, cert=cert, key=key))
+    await request_readmission([site.addresses["m1"]], site.tokens.worker, present)  # a session can outlast its end
+
+
+async def test_a_demoted_manager_dismisses_nobody_after_a_session_with_its_earlier_certificate(site):
+    await site.form("m2", "m3")
+    await site.stop("m3")
+    await site.demote("m3")
+    latest, manager, address = site.stored("m3"), site.nodes["m1"].manager(), site.addresses["m1"]
+    site.date("m3", NOW - 60 * DAY)  # a renewal leaves the earlier one valid
+    with pytest.raises(RemoteError, match="WebSocket"):
+        await call("GET", address, "/v1/session", tls.of_managers(tls.client_context(site.stored("m3"))))
+    position = replace(manager.dismissal.position(), raft_id=7, dismissed=[manager.raft.id])
+    context = tls.of_managers(tls.client_context(latest))
+    await call("POST", address, "/v1/position", context, msgspec.json.encode(position))
+    assert not manager.dismissal.dismissed
+
+
 def test_the_problem_of_a_node_that_is_down_names_its_expired_certificate():
     node = Node(id="n", status=NodeStatus(state="down", message="heartbeat"), certified_until="2026-03-01T00:00:00Z")
     assert node_problem(node, parse_rfc3339("2026-02-28T00:00:00Z")).reason == "heartbeat"

@@ -130,16 +130,19 @@ def _is_trusted(request: web.Request, member: int) -> bool:
     try:
         node_id = manager_of(request).node_id
         node = request.app[MANAGER].store.view().get(Node, node_id)
-        expiry = validity(ssl.DER_cert_to_PEM_cert(peer_certificate(request)))[1]
-        if (
-            node is None
-            or not node.certified_until
-            or expiry.timestamp() <= parse_rfc3339(node.certified_until) // SECOND
-        ):
+        if node is None or not _is_newer_than_known(node, peer_certificate(request)):
             _check_member(request, node_id, member)
     except Forbidden:
         return False
     return True
+
+
+def _is_newer_than_known(node: Node, certificate: bytes) -> bool:
+    """The expiry alone does not show it: a node can lower the stored one by a session with an earlier certificate."""
+    expiry = validity(ssl.DER_cert_to_PEM_cert(certificate))[1]
+    if not node.certified_until or expiry.timestamp() <= parse_rfc3339(node.certified_until) // SECOND:
+        return False
+    return not node.renewed_at or issued_at(certificate).timestamp() > parse_rfc3339(node.renewed_at) // SECOND
 
 
 def _check_member(request: web.Request, node_id: str, member: int) -> None:

@@ -6,15 +6,20 @@ prove that it is that node. A join token shows that an operator wants it back: a
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from swarm_agent.model.errors import Forbidden, InvalidArgument
 from swarm_agent.model.management import ReadmissionRequest
 from swarm_agent.model.objects import Cluster, Node
+from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Identity
 from swarm_agent.store.view import Reader
 
 
-def readmitted(view: Reader, cluster: Cluster, asked: ReadmissionRequest, token_role: str) -> Identity:
+def readmitted(
+    view: Reader, cluster: Cluster, asked: ReadmissionRequest, token_role: str, is_connected: Callable[[str], bool]
+) -> Identity:
     """The names for the node's new certificate. Its role is the one in the store. Raises Forbidden, InvalidArgument."""
     try:
         is_ours = authority.trusted(asked.certificate, cluster.trust_bundle)
@@ -33,4 +38,14 @@ def readmitted(view: Reader, cluster: Cluster, asked: ReadmissionRequest, token_
     role = "manager" if node.raft_id else node.spec.role
     if role == "manager" and token_role != "manager":
         raise Forbidden(f"node {node.id} is a manager, so it needs the managers' join token; or demote it first")
+    if is_connected(node.id) and _has_later_certificate(node, asked.certificate):
+        raise Forbidden(
+            f"node {node.id} is connected with a later certificate, so this host is an old copy of it; "
+            "run `docker swarm leave --force` here, and join as a new node"
+        )
     return Identity(node.id, role, cluster.id)
+
+
+def _has_later_certificate(node: Node, certificate: str) -> bool:
+    end = authority.validity(certificate)[1].timestamp()
+    return bool(node.certified_until) and end < parse_rfc3339(node.certified_until) // SECOND

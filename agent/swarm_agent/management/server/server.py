@@ -190,10 +190,11 @@ async def _renew(request: web.Request) -> web.Response:
 @routes.post("/v1/readmit")
 async def _readmit(request: web.Request) -> web.Response:
     manager = request.app[MANAGER]
-    leading(manager)
+    dispatcher = leading(manager)
     asked = await body_of(request, ReadmissionRequest)
     cluster = _cluster(manager)
-    identity = readmitted(manager.store.view(), cluster, asked, role_of_token(cluster, asked.token))
+    token_role = role_of_token(cluster, asked.token)
+    identity = readmitted(manager.store.view(), cluster, asked, token_role, dispatcher.is_connected)
     certificate = await sign(cluster, asked.csr, identity, manager.external_context)
     await manager.store.update(partial(_record_expiry, identity.node_id, valid_until(certificate)))
     log.info("node %s at %s replaced its expired certificate with a join token", identity.node_id, request.remote)

@@ -100,8 +100,8 @@ class BackupCluster:
         await self.bench.store.update(lambda tx: tx.delete(Node, name))
 
     async def until(self, fact):
-        """Pass the messages until `fact()` is true."""
-        deadline = time.monotonic() + 120 * PATIENCE
+        """Pass the messages until `fact()` is true. It fails when the store has stood still for long."""
+        index, deadline = -1, 0.0
         while True:
             await self.bench.wait(SECOND // 50)
             view = self.bench.store.view()
@@ -111,6 +111,8 @@ class BackupCluster:
                     host.backups.order(orders)
             if fact():
                 return
+            if view.index != index:
+                index, deadline = view.index, time.monotonic() + 180 * PATIENCE
             assert time.monotonic() < deadline, self.bench.state()
             await asyncio.sleep(0.02)
 

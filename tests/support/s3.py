@@ -4,7 +4,6 @@ import contextlib
 import json
 import shlex
 import shutil
-import socket
 import subprocess
 import urllib.error
 import urllib.request
@@ -16,6 +15,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.identity import containe
 
 from tests.support import programs
 from tests.support.waiting import eventually
+from tests.unit.ports import free_port
 
 PORT = 8333
 ACCESS_KEY, SECRET_KEY = "backups", "s3-key-of-the-lab"
@@ -99,8 +99,7 @@ def on_loopback(folder):
     """Yield the URL of a server on this machine. `PREFIX_KEYS` may use only backups/app."""
     (folder / "users.json").write_text(json.dumps({"identities": [_USER, _PREFIX_USER]}))
     names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
-    with contextlib.ExitStack() as sockets:
-        ports = {it: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for it in names}
+    ports = {name: free_port() for name in names}
     command = [
         programs.from_conda_forge("weed", "seaweedfs>=4,<5"), "server", f"-dir={folder}", "-ip=127.0.0.1",
         "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=0", "-s3",

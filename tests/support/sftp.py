@@ -1,11 +1,11 @@
 """A real SFTP server on this machine: OpenSSH from Debian."""
 
 import contextlib
-import socket
 import subprocess
 
 from tests.support import programs
 from tests.support.waiting import eventually
+from tests.unit.ports import free_port
 
 
 def _new_key(path):
@@ -17,8 +17,7 @@ def _new_key(path):
 def on_loopback(folder):
     """Yield the address of the server's root folder, and the text of a keys file."""
     host_key, _ = _new_key(folder / "host"), _new_key(folder / "client")
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
+    port = free_port()
     settings = {
         "ListenAddress": f"127.0.0.1:{port}", "HostKey": folder / "host", "AuthorizedKeysFile": folder / "client.pub",
         "StrictModes": "no", "PidFile": "none", "PasswordAuthentication": "no", "Subsystem": "sftp internal-sftp",

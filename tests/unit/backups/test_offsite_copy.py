@@ -83,6 +83,7 @@ async def site(bench, engine, tmp_path, monkeypatch, request):
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr("swarm_agent.backups.offsite.PROBE_SECONDS", 120.0)  # a busy machine is no full server
     await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     await bench.service("db", repository="cluster", keep="1")

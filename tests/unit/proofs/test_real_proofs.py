@@ -148,6 +148,7 @@ async def cluster(bench, engine, tmp_path, monkeypatch):
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
     monkeypatch.setattr(headroom, "limit_of", lambda resource, room: 0)  # this machine's disk may be short
+    monkeypatch.setattr(headroom, "MEMORY_RESERVE", 0)  # and so may its memory, beside the labs
     cluster = ProofCluster(bench, engine, tmp_path)
     await cluster.engine.negotiate()
     for name in ("host1", "host2", "host3"):

@@ -3,10 +3,11 @@
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import Snapshot
+from swarm_agent.model.backups import BackupState, Snapshot
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, SetAside, VolumeReport
@@ -222,6 +223,18 @@ async def test_a_recovery_names_a_copy_on_another_host(bench):
     await bench.store.update(lambda tx: tx.create(HostVolumes(id="host2", report=report)))
     await bench.power("host1", "down")
     assert "host2 has a copy" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
+
+
+@pytest.mark.parametrize(("generation", "year", "is_named"), [(1, "2001", False), (2, "2001", True), (1, "2201", True)])
+async def test_a_recovery_names_no_copy_that_the_backup_has_overtaken(bench, generation, year, is_named):
+    await bench.backed_up("db")
+    state = bench.state("db")
+    backup = replace(state.last, generation=2)
+    await bench.change(BackupState, state.id, last=backup, snapshots=[backup])
+    copy = SetAside(id="old", name="db", volume_id="db", generation=generation, changed_at=f"{year}-01-01T00:00:00Z")
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id="host2", report=VolumeReport(set_aside=[copy]))))
+    await bench.power("host1", "down")
+    assert bool((await bench.call("GET", f"{V1}/recovery/host1"))[0].get("Warnings")) == is_named
 
 
 async def test_a_recovery_gives_way_to_a_host_that_returns_in_time(bench):

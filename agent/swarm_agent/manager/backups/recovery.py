@@ -12,6 +12,7 @@ from swarm_agent.model.backup_labels import REPOSITORY
 from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Node
+from swarm_agent.model.volume_api import CopyInfo
 from swarm_agent.model.volume_messages import MarkerState
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
@@ -111,7 +112,8 @@ def _only_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str
 
 def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
     """Where data may be that is newer than this backup."""
-    hosts = sorted({it.hostname for it in listing.describe(view, volume).copies if not jobs.is_lost(view, it.node_id)})
+    copies = [it for it in listing.describe(view, volume).copies if not jobs.is_lost(view, it.node_id)]
+    hosts = sorted({it.hostname for it in copies if not _is_overtaken(view, volume, it, snapshot)})
     found = [f"{host} has a copy that may be newer; see swarmctl volume inspect {volume.name}" for host in hosts]
     if (state := view.get(BackupState, volume.id)) is None:
         return found
@@ -134,6 +136,17 @@ def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]
     if foreign is not None and (snapshot is None or foreign.order > snapshot.order):
         found.append(f"there is a backup of other data under its name, {findings.how_to_restore(volume, foreign)}")
     return found
+
+
+def _is_overtaken(view: Reader, volume: Volume, copy: CopyInfo, snapshot: Snapshot | None) -> bool:
+    """Whether the copy has an earlier generation than the backup, as after a move, and no later change."""
+    if snapshot is None or not copy.changed_at or copy.changed_at[:19] > snapshot.time[:19]:
+        return False
+    if copy.id:
+        own = (it for it in records.report_of(view, copy.node_id).set_aside if it.volume_id == volume.id)
+        return any(it.id == copy.id and it.generation < snapshot.generation for it in own)
+    marker = records.marker_of(records.found_on(view, copy.node_id, volume.name), volume)
+    return marker is not None and marker.generation < snapshot.generation
 
 
 def _lack(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:

@@ -15,8 +15,10 @@ from swarm_agent.manager.orchestrator.tasks import (
     by_slot,
     changed_ns,
     ended_by_itself,
+    histories,
     is_waiting,
     iteration_of,
+    predecessors,
     replicas_of,
 )
 from swarm_agent.manager.predicates import (
@@ -95,8 +97,8 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
         updated=service.updated_at,
         update=UpdateState(state=status.state, message=status.message) if status and status.state else None,
     )
-    restarted = [task for task in live if task.cause == Cause.RESTART and is_running(task)] if failed else []
-    steady = max(map(_steady_from, restarted), default=0) if not mode.is_job else 0
+    restarted = _after_crashes(service, tasks) if failed is not None and not mode.is_job else []
+    steady = max(map(_steady_from, restarted), default=0)
     text, reason = _problem(view, service, live, failed, wanted - running, flapping=steady > now)
     if not text and (until := _repeats_until(service, tasks)) > now:
         text, reason, steady = "it runs again and again", REPEATS, until
@@ -175,6 +177,15 @@ def _job_counts(service: Service, live: Sequence[Task]) -> tuple[int, int]:
     if job is None or not current:
         return running, len(current)  # a scheduled job may have nothing to do now
     return running, job.total_completions or job.max_concurrent or 1
+
+
+def _after_crashes(service: Service, tasks: Sequence[Task]) -> list[Task]:
+    """The running tasks that may fail as their predecessors did. A rejected task has never started, so a replacement
+    that runs has overcome its fault. Another spec, as with a new image, begins anew."""
+    restarted = [task for task in tasks if task.cause == Cause.RESTART and is_live(task) and is_running(task)]
+    before = predecessors(histories(service, tasks).values()) if restarted else {}
+    pairs = [(before[task.id], task) for task in restarted if task.id in before]
+    return [task for old, task in pairs if old.status.state is TaskState.FAILED and old.spec == task.spec]
 
 
 def _steady_from(task: Task) -> int:

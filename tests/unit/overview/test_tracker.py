@@ -140,6 +140,19 @@ async def test_failing_tasks_stay_a_problem_while_they_are_restarted(world: Worl
     assert later is not None and later.summary is not None and later.summary.state == "ok"
 
 
+@pytest.mark.parametrize(("state", "image"), [(TaskState.REJECTED, "new"), (TaskState.FAILED, "old")])
+async def test_a_failure_whose_cause_has_gone_is_no_problem(world: World, state: TaskState, image: str) -> None:
+    spec_before, spec_now = (TaskSpec(container_spec=ContainerSpec(image=it)) for it in (image, "new"))
+    failed = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN, spec=spec_before)
+    new = world.task("t3", 2, "n2", cause=Cause.RESTART, spec=spec_now)
+    await world.put(
+        replace(failed, status=TaskStatus(timestamp=OLD, state=state, err="it failed")),
+        replace(new, status=replace(new.status, timestamp=times.now())),
+    )
+    delta = world.look()
+    assert delta is not None and (delta.summary is None or not delta.summary.problems)
+
+
 async def test_reasons_come_from_the_scheduler_and_the_update(world: World) -> None:
     waiting = world.task("t2", 2, "", TaskState.PENDING)
     await world.put(

@@ -88,7 +88,7 @@ class NotesCluster:
         first.engine("save", "--output", str(self._images), *stand_ins.RECIPES, timeout=300)
         self._give_images(others)
         self.run(f"swarm init {self.servers(*self.lab.hosts)}" + (f" --managers {managers}" if managers else ""))
-        self.run("swarm deploy || swarm deploy")  # on a busy machine, the first transfer of an image can time out
+        self.run("swarm deploy")
         self.root = self.run("swarm route ca").out
         self.fingerprint = eventually(lambda: self.served_by(first.name)[0], 120)
 

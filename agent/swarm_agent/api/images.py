@@ -81,7 +81,7 @@ async def distribution(context: LocalContext) -> Response:
         context.engine.stand_ins.forget(reference)
         return answer
     info = own or await _on_managers(context, reference)
-    if info is None:
+    if not isinstance(info, ImageInfo):
         return answer
     reason = message_of(answer.body)
     use = use_of(origin_of(info, reference), failure_of(answer.status, reason), reference)
@@ -149,11 +149,17 @@ async def declare(ask_cluster: Callable[[LocalContext], Awaitable[Response]], co
     return json_response({**body, "Warnings": [*(body.get("Warnings") or ()), warning]}, response.status)
 
 
-async def _on_managers(context: LocalContext, reference: str) -> ImageInfo | None:
+async def _on_managers(context: LocalContext, reference: str) -> ImageInfo | str | None:
+    """The newest image, or else why a manager that is up has not answered."""
     managers = [node for node in _nodes(context) if node.spec.role == "manager" and node.id != context.node.node_id]
     answers = await _query(context, managers, lambda engine: find(engine, reference))
     found = [answer for answer in answers if isinstance(answer, ImageInfo)]
-    return max(found, key=lambda info: str(info.created), default=None)
+    silent = [
+        f"{node.description.hostname}: {answer}"
+        for node, answer in zip(managers, answers, strict=True)
+        if isinstance(answer, str) and node.status.state == "ready"
+    ]
+    return max(found, key=lambda info: str(info.created), default=None) or "; ".join(silent) or None
 
 
 def _nodes(context: LocalContext) -> list[Node]:

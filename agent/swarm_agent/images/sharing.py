@@ -52,6 +52,7 @@ MAX_STALLED_ROUNDS = 3
 PAUSE = 1.0  # seconds between rounds
 CLEANUP_INTERVAL = 15.0  # seconds between cleanups of unused cached layers
 LEADER_TIMEOUT = 2.5  # seconds to wait for a leader before falling back to the registry
+UNDECIDED_TIMEOUT = 60.0  # seconds to wait for a busy host that may have the image
 SHORT_ID = 12
 
 
@@ -131,6 +132,14 @@ class ImageSharing:
         return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), LEADER_TIMEOUT)
 
     async def _ask(self, request: ImageRequest, timeout: float = 4 * LEADER_TIMEOUT) -> ImageOffer:
+        deadline = time.monotonic() + UNDECIDED_TIMEOUT
+        while True:
+            offer = await self._ask_once(request, timeout)
+            if not offer.is_undecided or time.monotonic() >= deadline:
+                return offer
+            await asyncio.sleep(PAUSE)
+
+    async def _ask_once(self, request: ImageRequest, timeout: float) -> ImageOffer:
         try:
             answer = await self.post(ROUTE, msgspec.json.encode(request), timeout)
             return msgspec.json.decode(answer, type=ImageOffer)

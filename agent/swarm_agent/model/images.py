@@ -46,3 +46,4 @@ class ImageOffer(msgspec.Struct, frozen=True):
     exact: bool = False
     sources: list[Source] = []  # the best first
     reason: str = ""  # why there is no ticket, for display
+    is_undecided: bool = False  # a host that is up has not answered, so the next request may get a ticket

@@ -246,3 +246,15 @@ async def test_a_damaged_spare_is_not_loaded_and_stops_counting(cluster: Cluster
     assert BLOBS[1] in cluster.loaded[0] and target.doubts_spares
     target.spares.scrub()
     assert not target.spares.complete()
+
+
+async def test_a_host_asks_again_while_another_has_not_answered(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    undecided = ImageOffer(reason="cannot ask host1 for it", is_undecided=True)
+    answers = [undecided, undecided, cluster.offer()]
+    monkeypatch.setattr(cluster, "offer", lambda: answers.pop(0) if answers else undecided)
+    target = await cluster.member("target")
+    assert (await target.offer(REFERENCE, everywhere=True)).ticket is not None
+    monkeypatch.setattr(sharing, "UNDECIDED_TIMEOUT", 0)
+    assert await target.offer(REFERENCE, everywhere=True) == undecided

@@ -47,10 +47,11 @@ NODES = {"m": "x86_64", "intel": "x86_64", "arm": "aarch64", "arm2": "aarch64"}
 @pytest.fixture
 async def leader(monkeypatch):
     """`engines`: the architecture of each node's copy. As in the containerd store, all copies have one id."""
-    engines = {"m": "amd64"}
+    engines, silent = {"m": "amd64"}, set()
 
     async def ask_engines(node_ids, connect, ask):
-        return {one: ImageInfo("sha256:11", architecture=engines[one]) if one in engines else None for one in node_ids}
+        found = {one: ImageInfo("sha256:11", architecture=engines[one]) if one in engines else None for one in node_ids}
+        return {one: "it is busy" if one in silent else info for one, info in found.items()}
 
     async def offer(node_id, **more):
         await until(lambda: not routes._lookups)
@@ -72,7 +73,7 @@ async def leader(monkeypatch):
     manager = SimpleNamespace(store=store, dispatcher=SimpleNamespace(send=lambda node_id, message: True))
     routes = image_calls.ImageCalls(manager, SimpleNamespace(open=None))
     routes.order(PINNED, NODES)
-    yield SimpleNamespace(engines=engines, offer=offer)
+    yield SimpleNamespace(engines=engines, silent=silent, offer=offer)
     await store.close()
 
 
@@ -91,3 +92,19 @@ async def test_a_host_is_offered_only_copies_that_it_can_run(leader):
     assert (refused.ticket, refused.reason) == (None, "other hosts have it only for amd64, and this host is arm64")
     leader.engines["arm2"] = "arm64"
     assert [source.node_id for source in (await leader.offer("arm", everywhere=True)).sources] == ["arm2"]
+
+
+async def test_a_host_that_does_not_answer_may_have_the_image(leader):
+    leader.silent.add("m")
+    offer = await leader.offer("intel", everywhere=True)
+    assert offer.is_undecided and offer.reason == "cannot ask m for it: it is busy"
+    leader.silent.clear()
+    leader.engines.clear()
+    assert not (await leader.offer("intel", everywhere=True)).is_undecided
+
+
+async def test_a_host_that_does_not_answer_stays_a_source(leader):
+    await leader.offer("intel")
+    leader.silent.add("m")
+    await leader.offer("intel", everywhere=True)
+    assert [source.node_id for source in (await leader.offer("intel")).sources] == ["m"]

@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from aiohttp import web
@@ -44,6 +44,10 @@ log = logging.getLogger(__name__)
 LOOKUP_TTL = 10.0  # seconds that the result of a lookup is cached
 REMEMBERED = 256  # images whose sources stay in memory; the others are looked up again
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
+NAMED = 3  # hosts without an answer that an error names
+
+Answers = dict[str, ImageInfo | str | None]
+"""By node id: the image that its engine has, None, or why it has not answered."""
 
 
 class Wanted(NamedTuple):
@@ -60,6 +64,7 @@ class Wanted(NamedTuple):
 class Lookup(NamedTuple):
     image: str  # the image id; "" if none was found
     reason: str = ""  # why none was found, if all nodes were asked
+    is_undecided: bool = False  # a node that is up has not answered
 
 
 class ImageCalls:
@@ -98,16 +103,16 @@ class ImageCalls:
         if not cluster.row_key:
             return ImageOffer(reason="a node has an older agent that cannot share images")
         if asked.spare:
-            image, reason = record.image, ""
+            found = Lookup(record.image)
             chosen = [it for it in holdings.ready(view, (*record.spares, *record.engines)) if it != node_id]
         else:
-            (image, reason), chosen = await self._choose(node_id, wanted, asked, record)
+            found, chosen = await self._choose(node_id, wanted, asked, record)
         if not chosen:
-            return ImageOffer(reason=reason)
+            return ImageOffer(reason=found.reason, is_undecided=found.is_undecided)
         nodes = self._ready()
         return ImageOffer(
-            ticket=tickets.issue(cluster.row_key, node_id, "image", image, time.time()),
-            exact=digest_in(reference) == image,
+            ticket=tickets.issue(cluster.row_key, node_id, "image", found.image, time.time()),
+            exact=digest_in(reference) == found.image,
             sources=[Source(id_, _name(nodes[id_]), nodes[id_].status.addr) for id_ in chosen if id_ != node_id],
         )
 
@@ -175,28 +180,30 @@ class ImageCalls:
         """Query the managers' engines. If that finds nothing and `everywhere` is set, query all others."""
         reference, nodes = wanted.reference, self._ready()
         managers = {node.id for node in nodes.values() if node.spec.role == "manager"}
-        asked, found = managers, await self._ask(managers, reference)
-        image = agreed(digest_in(reference), _runnable(wanted, found), managers)
+        answers = await self._ask(managers, reference)
+        image = agreed(digest_in(reference), _runnable(wanted, answers), managers)
         if not image and everywhere:
-            asked = set(nodes)
-            found |= await self._ask(asked - managers, reference)
-            image = agreed(digest_in(reference), _runnable(wanted, found), managers)
+            answers |= await self._ask(nodes.keys() - managers, reference)
+            image = agreed(digest_in(reference), _runnable(wanted, answers), managers)
+        silent = {node_id: answer for node_id, answer in answers.items() if isinstance(answer, str)}
         if last := image or self._image_ids.get(wanted):  # if nobody has it any more, forget its holders
             self._remember(wanted, last)
-            having = {node_id for node_id, info in _runnable(wanted, found).items() if info.id == image}
-            for node_id in sorted(asked):
+            having = {node_id for node_id, info in _runnable(wanted, answers).items() if info.id == image}
+            for node_id in sorted(answers.keys() - silent.keys()):
                 (self._sources.has if node_id in having else self._sources.lost)(wanted.line(last), node_id)
         if image or not everywhere:
             return Lookup(image)
-        return Lookup("", _explain_missing(wanted, self._manager.store.view().all(Node), found))
+        if silent:
+            reasons = [f"cannot ask {_name(nodes[node_id])} for it: {why}" for node_id, why in silent.items()]
+            return Lookup("", "; ".join(reasons[:NAMED]), is_undecided=True)
+        return Lookup("", _explain_missing(wanted, self._manager.store.view().all(Node), answers))
 
-    async def _ask(self, node_ids: Iterable[str], reference: str) -> dict[str, ImageInfo]:
-        """The image that each node's engine has for the reference. Omits engines that do not answer."""
+    async def _ask(self, node_ids: Iterable[str], reference: str) -> Answers:
         answers = await ask_engines(sorted(node_ids), self._streams.open, lambda engine: find(engine, reference))
         for node_id, info in answers.items():
             if isinstance(info, str):
                 log.info("cannot ask node %s for image %s: %s", node_id, reference, info)
-        return {node_id: info for node_id, info in answers.items() if isinstance(info, ImageInfo)}
+        return answers
 
     # --- orders ------------------------------------------------------------------------------------------------------
 
@@ -221,13 +228,18 @@ def _is_needed(view: Reader, node_id: str, reference: str) -> bool:
     return reference in map(image_reference, images)
 
 
-def _runnable(wanted: Wanted, found: Mapping[str, ImageInfo]) -> dict[str, ImageInfo]:
+def _found(answers: Answers) -> dict[str, ImageInfo]:
+    return {node_id: info for node_id, info in answers.items() if isinstance(info, ImageInfo)}
+
+
+def _runnable(wanted: Wanted, answers: Answers) -> dict[str, ImageInfo]:
+    found = _found(answers)
     return {node_id: info for node_id, info in found.items() if can_run(wanted.architecture, info.architecture)}
 
 
-def _explain_missing(wanted: Wanted, nodes: Iterable[Node], found: Mapping[str, ImageInfo]) -> str:
+def _explain_missing(wanted: Wanted, nodes: Iterable[Node], answers: Answers) -> str:
     """Why no host can supply the image, and what to do."""
-    usable = _runnable(wanted, found)
+    found, usable = _found(answers), _runnable(wanted, answers)
     if found and not usable:
         built_for = ", ".join(sorted({info.architecture for info in found.values()}))
         return f"other hosts have it only for {built_for}, and this host is {wanted.architecture}"

@@ -88,10 +88,15 @@ def _ssh(location: str, keys: Keys, log: Path, files: contextlib.ExitStack) -> s
     server = SFTP.match(location)
     if server is None:
         raise BackupError(f"{location} is not a repository")
+    options, login = " ".join(ssh_options(keys, files)), f"-l {server['user']} -p {server['port'] or 22}"
+    return f"ssh -E {log} {options} {login} {server['host'].strip('[]')} -s sftp"
+
+
+def ssh_options(keys: Keys, files: contextlib.ExitStack) -> list[str]:
+    """For ssh and sftp. They are valid until `files` is closed."""
     known_hosts = f"UserKnownHostsFile={_in_memory(files, keys.known_hosts.encode())}"
-    options = " ".join(f"-o {option}" for option in (*_SSH_OPTIONS, known_hosts))
-    login = f"-i {_in_memory(files, keys.private_key.encode())} -l {server['user']} -p {server['port'] or 22}"
-    return f"ssh -F /dev/null -E {log} {options} {login} {server['host'].strip('[]')} -s sftp"
+    settings = [word for option in (*_SSH_OPTIONS, known_hosts) for word in ("-o", option)]
+    return ["-F", "/dev/null", *settings, "-i", _in_memory(files, keys.private_key.encode())]
 
 
 def _in_memory(files: contextlib.ExitStack, content: bytes) -> str:

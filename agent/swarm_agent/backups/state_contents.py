@@ -32,7 +32,7 @@ from swarm_agent.model.volume_labels import LABEL, LOCAL, mounts_of
 from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
 
-from . import repository
+from . import repository, repository_names
 from .errors import BackupError
 from .restic import Restic
 
@@ -80,11 +80,29 @@ class SavedContents(Object, frozen=True):
     services: list[str] = always(list)
     unmanaged: dict[str, list[str]] = always(dict)  # by service: the volumes and folders that no backup has
     built: dict[str, str] = always(dict)  # the project of each service whose image or content no registry has
+    unknown_volumes: list[str] = always(list)  # they have repositories, but the state is older or newer than they are
+    unlisted: list[str] = always(list)  # why there may be more of them
 
 
 def read(view: Reader, place: str, keys: bytes) -> SavedContents:
     """`place` and `keys` are those of the repository that the state came from. Blocks."""
-    return replace(without_volumes(view, place), volumes=asyncio.run(_volumes(view, place, keys)))
+    volumes = asyncio.run(_volumes(view, place, keys))
+    unknown, errors = _unknown_volumes(view, place, keys, {volume.name for volume in volumes})
+    return replace(without_volumes(view, place), volumes=volumes, unknown_volumes=unknown, unlisted=errors)
+
+
+def _unknown_volumes(view: Reader, place: str, keys: bytes, known: set[str]) -> tuple[list[str], list[str]]:
+    """The other volumes that have backups beside the state's or in the off-site copy, and the errors of the search."""
+    places = {place: keys}
+    if (copy := offsite.setting(view)) is not None and not _is_copy(view, place):
+        places.setdefault(copy.repository, copy.secret.encode())
+    names, errors = set(), []
+    for address, secret in places.items():
+        try:
+            names.update(repository_names.unknown(address, secret, known | {STATE}))
+        except BackupError as error:
+            errors.append(str(error))
+    return sorted(names), errors
 
 
 def without_volumes(view: Reader, place: str) -> SavedContents:

@@ -13,12 +13,13 @@ from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
-from swarm_agent.backups import state_files
+from swarm_agent.backups import repository_names, state_contents, state_files
+from swarm_agent.backups.errors import BackupError
 from swarm_agent.cli import main
 from swarm_agent.cli.client import Agent, CommandError
 from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.manager.control import levels
-from swarm_agent.model.backups import STATE
+from swarm_agent.model.backups import STATE, BackupState
 from swarm_agent.model.errors import kind_of, message_of
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume_messages import DataOrigin
@@ -141,6 +142,11 @@ async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bu
     fetched, *_ = await asyncio.to_thread(state_files.fetch, *arguments)
     assert fetched.origin == bench.state(STATE).last.origin
 
+    assert repository_names.unknown(address, s3.KEYS.encode(), set()) == ["db"]
+    assert repository_names.unknown(bucket, s3.KEYS.encode(), set()) == []  # its folders are no repositories
+    with pytest.raises(BackupError, match=r"cannot list .*403"):
+        repository_names.unknown(address, s3.KEYS.replace(s3.SECRET_KEY, "mistyped").encode(), set())
+
 
 async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_former_one(site, bench, server, tmp_path):
     await site.back_up("rows")
@@ -170,6 +176,30 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     await site.back_up("later")
     await site.copied()
     assert (numbers(bench), numbers(bench, STATE), site.problem()) == ([3, 1], [2, 1], "")
+
+
+async def test_a_volume_that_the_state_does_not_know_is_named_and_can_be_restored(site, bench, server, tmp_path):
+    await site.back_up("rows")
+    await site.set(*server)
+    shutil.copytree(tmp_path / "far/db", tmp_path / "far/wiki")
+    contents = await asyncio.to_thread(state_contents.read, bench.store.view(), server[0], server[1].encode())
+    assert (contents.unknown_volumes, contents.unlisted) == (["wiki"], [])
+    assert repository_names.unknown(f"{tmp_path}/far", b"", {"db"}) == ["wiki"]
+
+    # The way that the plan names, for a volume that a deployment has created anew.
+    await bench.store.update(lambda tx: tx.delete(BackupState, "db"))
+    for host in site.hosts.values():
+        await host.stop()
+        shutil.rmtree(host.home / "repositories/db", ignore_errors=True)
+        await host.start()
+    await bench.change(Volume, "db", emptied=1)
+    await site.back_up("empty")
+    await site.run("sync")
+    [earlier] = (await bench.call("GET", f"{V1}/volumes/db/backups"))["Elsewhere"]
+    assert earlier["Series"] != bench.state().series
+    job = (await bench.restore(Snapshot=earlier["ID"], ReplaceGeneration=1))["Job"]
+    await site.until(lambda: bench.volume().generation == 2)
+    assert (site.hosts["host1"].home / "backups" / job / "data/file").read_text() == "rows"
 
 
 async def test_losses_on_the_server_are_mended_or_named(site, bench, server, tmp_path):

@@ -77,6 +77,8 @@ def test_a_living_original_allows_only_a_trial():
     ("contents", "note"),
     [
         ({"floating": ["192.0.2.10"]}, "floating address 192.0.2.10 is not kept"),
+        ({"unknown_volumes": ["wiki"]}, "swarmctl volume restore wiki ID"),
+        ({"unlisted": ["cannot list it"]}, "newer than the state may be missing here: cannot list it"),
         ({"autolock": True}, "Autolock stays on"),
         ({"names": [SavedName(name="shop.test", not_after=1)]}, "certificate of shop.test has expired"),
         ({"subnets": ["10.9.0.0/24"]}, "new has an address in 10.9.0.0/24"),

@@ -104,6 +104,7 @@ class Restore:
         if not self._params["trial"]:
             found = {name: restore_signs.addresses_of(name) for name in plan["names"]}
             lines += restore_plan.name_lines(found, self._hosts)
+            lines += restore_plan.unknown_lines(plan["unknown_volumes"])
         return {"changed": is_due, "lines": lines}
 
     # --- the repository ----------------------------------------------------------------------------------------------

@@ -92,11 +92,14 @@ def make_plan(saved: Json, hosts: Sequence[Json], now: float, *, abandon: bool, 
         "variables": _variables(contents),
         "successors": {node_id: host["hostname"] for node_id, host in heirs.items()},
         "volumes": volumes,
+        "unknown_volumes": contents["UnknownVolumes"],
         "names": [name["Name"] for name in contents["Names"]],
         "lines": [
             f"Cluster {contents['ClusterID']} gets its state from {backup_text(backup)}.",
             *_host_lines(contents["Hosts"], hosts, heirs),
             *map(_volume_line, volumes),
+            *unknown_lines(contents["UnknownVolumes"]),
+            *(f"Volumes that are newer than the state may be missing here: {why}" for why in contents["Unlisted"]),
             *(f"Service {name} starts WITHOUT its {' and '.join(data)}." for name, data in _unmanaged(contents)),
             *image_lines(contents["Built"]),
             *_notes(contents, hosts, now),
@@ -147,6 +150,23 @@ def _volume_line(volume: Json) -> str:
     if volume["problem"]:
         return f"Volume {volume['name']} is NOT restored: {volume['problem']}. Its tasks keep waiting."
     return f"Volume {volume['name']} gets {backup_text(volume)}."
+
+
+def unknown_lines(names: Sequence[str]) -> list[str]:
+    """About volumes that only the repository knows. Their passwords are not in the state, so nothing can read them.
+    They are no refusal, because the repository of a removed volume stays for ever."""
+    if not names:
+        return []
+    name = names[0] if len(names) == 1 else "VOLUME"
+    return [
+        *(f"Volume {it} is NOT restored: it has backups, but was created after the state backup or removed before it."
+          for it in names),
+        "  A deployment starts such a volume EMPTY. To get its data back, deploy with its former backup password, and "
+        "run these before clients write to it:",
+        f"    `swarmctl volume backup {name}` and `swarmctl offsite sync`, if its repository is cluster",
+        f"    `swarmctl volume backups {name}`",
+        f"    `swarmctl volume restore {name} ID`, with the newest one that is noted as earlier data",
+    ]  # fmt: skip
 
 
 def _unmanaged(contents: Json) -> list[tuple[str, list[str]]]:

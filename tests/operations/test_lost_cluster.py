@@ -55,9 +55,8 @@ def test_it_refuses_while_the_original_runs(notes: NotesCluster, repository: str
 def test_one_command_brings_the_last_backup_back(notes: NotesCluster, repository: str) -> None:
     notes.lose(*OLD)
     notes.renew("host2")
-    done = notes.run(restore(notes, repository, *NEW))
-    said = done.out
-    assert "host replace" not in done.err
+    said = notes.agree(restore(notes, repository, *NEW).removesuffix(" --yes"))
+    assert "host replace" not in said and "may be missing" not in said and "NOT restored" not in said
     assert f"Volume {VOLUME} gets backup" in said and "Project notes needs `swarm deploy`" in said
     assert f"Point notes.test to {notes.lab.host('host2').address}, {notes.lab.host('host4').address}" in said
     notes.run("swarm deploy")

@@ -83,8 +83,8 @@ def test_another_server_takes_over_constraints_and_a_deployment_brings_lost_imag
     notes.lose("host3")
     lose_built_images(notes, "host1", "host2")
 
-    done = notes.run(f"swarm host replace host3 {notes.servers('host4')} --yes")
-    assert "Project notes needs `swarm deploy`" in done.out and "not all services run yet" in done.out
+    said = notes.agree(f"swarm host replace host3 {notes.servers('host4')}")
+    assert "Project notes needs `swarm deploy`" in said and "not all services run yet" in said
     placement = json.loads(first.docker("service inspect notes_db").out)[0]["Spec"]["TaskTemplate"]["Placement"]
     assert placement["Constraints"] == ["node.hostname==host4"]
     notes.run("swarm deploy")

@@ -25,6 +25,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pexpect
 import pytest
 
 from tests.support import s3, stand_ins
@@ -63,6 +64,18 @@ class NotesCluster:
         print(f"{result} {time.monotonic() - began:.0f} s", flush=True)
         assert code in (None, result.code), str(result)
         return result
+
+    def agree(self, line: str) -> str:
+        """Run a command in a terminal, answer its one question with yes, and return all its output."""
+        place = {"env": self.variables(), "cwd": self.project}
+        with pexpect.spawn("bash", ["-c", line], **place, encoding="utf-8", timeout=PATIENCE) as terminal:
+            terminal.logfile_read = sys.stdout
+            terminal.expect_exact("? [y/N] ")
+            plan = terminal.before
+            terminal.sendline("y")
+            assert terminal.expect_exact([pexpect.EOF, "[y/N]"]) == 0, "it asks a second time"
+            assert terminal.wait() == 0, terminal.before
+            return f"{plan}{terminal.before}"
 
     def variables(self) -> dict[str, str]:
         """The user's environment. Its `ssh` knows the lab's keys."""

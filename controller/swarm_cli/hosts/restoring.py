@@ -11,6 +11,7 @@ import base64
 import contextlib
 import os
 import re
+import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -218,7 +219,8 @@ def _ask(plan: Result, options: argparse.Namespace, output: Output) -> bool:
     try:
         output.confirm("Restore the cluster?", options.yes)
     except ClientError:
-        raise ClientError(f"{_UNTOUCHED}\nTo consent without a question, add --yes.") from None
+        advice = "" if sys.stdin.isatty() else "\nTo consent without a question, add --yes."
+        raise ClientError(f"{_UNTOUCHED}{advice}") from None
     return True
 
 

@@ -43,6 +43,16 @@ def agent_for(tree: Path, python: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True)
 
 
+def code_in(folder: Path) -> set[Path]:
+    """The Python and YAML files below a folder."""
+    return {path.relative_to(folder) for path in folder.rglob("*") if path.suffix in (".py", ".yml")}
+
+
+def test_the_tarball_has_all_plugins_and_playbooks(tree: Path) -> None:
+    assert code_in(tree / "plugins") == code_in(ROOT / "collections/swarm/cluster/plugins")
+    assert code_in(tree / "playbooks") == code_in(ROOT / "playbooks") - {Path("lab.yml"), Path("demo.yml")}
+
+
 def test_the_tarball_is_complete_and_has_no_lab_files(tree: Path) -> None:
     for needed in (
         "playbooks/site.yml",

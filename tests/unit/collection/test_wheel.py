@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 import swarm_agent
+from tests.unit.collection.test_package import code_in
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -37,6 +38,19 @@ def test_the_wheel_has_all_playbooks_and_roles_except_the_labs(installed):
     for folder, omitted in (("playbooks", {"lab.yml", "demo.yml", "roles"}), ("roles", {"lab"})):
         wanted = {path.name for path in (ROOT / folder).iterdir()} - omitted
         assert {path.name for path in (installed / folder).iterdir()} == wanted
+
+
+@pytest.mark.parametrize(
+    ("source", "target"),
+    [
+        ("collections/swarm/cluster/plugins", "plugins"),
+        ("playbooks/tasks", "playbooks/tasks"),
+        ("playbooks/vars", "playbooks/vars"),
+        ("controller/swarm_cli", "../../../swarm_cli"),
+    ],
+)
+def test_the_wheel_has_each_file_that_a_command_may_need(installed, source, target):
+    assert code_in(installed / target) == code_in(ROOT / source) != set()
 
 
 def test_the_wheel_builds_the_same_agent_as_the_checkout_and_caches_it_elsewhere(installed, tmp_path, monkeypatch):

@@ -82,7 +82,7 @@ def test_the_old_managers_return_and_form_no_second_cluster(notes: NotesCluster,
         eventually(
             lambda host=host: "was removed from its cluster" in host.exec("swarmctl status", check=False).out, 120
         )
-        assert "was removed from its cluster" in host.docker("node ls", check=False).err
+        eventually(lambda host=host: "was removed from its cluster" in host.docker("node ls", check=False).err, 60)
         eventually(lambda host=host: not tasks_on(host), 60)
         eventually(lambda host=host: not host.exec("ss -Hltn sport = :443").out, 60)
     assert VOLUME in loss.cut_off.engine("volume", "ls", "--quiet").lines

@@ -93,7 +93,7 @@ async def _test(view: Reader, access: Access, *, dry_run: bool) -> None:
     try:
         found = await probe(access, write=not dry_run and not is_paused)
     except BackupError as error:
-        raise Conflict(f"{error}; nothing was changed") from None
+        raise Conflict(f"{error}; nothing was changed in the cluster") from None
     if is_paused and not found:
         raise Conflict(
             f"{access.repository} has no state backups, but this cluster was restored and may need them; "

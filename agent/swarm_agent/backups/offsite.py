@@ -12,9 +12,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import logging
 import os
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -32,11 +33,14 @@ from .shelf import Shelf
 from .shelf_protocol import on_disk
 from .shelves import Shelves
 
+log = logging.getLogger(__name__)
+
 SOURCE, WRITER = "source", "writer"
 BATCH = 1000  # backups that one call of restic copies; their ids must fit on a command line
 
 PROBE_SECONDS = 17.0
 """The API answers within 20 seconds."""
+CREATE_SECONDS = 180.0
 
 ADVICE = {
     "wrong password": (
@@ -187,23 +191,53 @@ def _link(own: Shelf, private: Shelf, identity: str) -> None:
             os.link(own.path / name, private.path / name)
 
 
+_creations: dict[str, asyncio.Task[None]] = {}
+"""By repository. A creation outlasts its API call, because restic cannot finish one that was interrupted."""
+
+
 async def probe(access: Access, *, write: bool) -> list[Snapshot] | None:
     """Open a repository before it becomes the setting. None if it is missing; with `write`, it is created then.
 
     Raises BackupError."""
-    with tempfile.TemporaryDirectory() as scratch, repository.opened(access, Path(scratch)) as place:
-        advice = ADVICE | {
-            "wrong password": "it has the state backups of another cluster; use another path, or restore that cluster",
-            WRONG_KEYS: "the server does not accept the keys",
-        }
-        restic = Restic(place, advice)
-        try:
-            async with asyncio.timeout(PROBE_SECONDS + 1):
-                try:
+    try:
+        async with asyncio.timeout(PROBE_SECONDS + 1):
+            if earlier := _creations.get(access.repository):
+                await asyncio.wait([earlier])
+            try:
+                with _probed(access) as restic:
                     return list(await restic.tagged(lock=write, seconds=PROBE_SECONDS - 2))
-                except NoRepository:
-                    if write:
-                        await restic.init()
-                    return None
-        except TimeoutError:
-            raise BackupError(f"{access.repository} took no data within {PROBE_SECONDS:.0f} s; is it full?") from None
+            except NoRepository:
+                if write:
+                    await asyncio.shield(_creation(access))
+                return None
+    except TimeoutError:
+        raise BackupError(
+            f"{access.repository} is not ready after {PROBE_SECONDS:.0f} s, so its server is slow or full; "
+            "run the command again in a minute"
+        ) from None
+
+
+def _creation(access: Access) -> asyncio.Task[None]:
+    async def create() -> None:
+        with _probed(access) as restic:
+            await restic.init(seconds=CREATE_SECONDS)
+
+    def ended(task: asyncio.Task[None]) -> None:
+        del _creations[access.repository]
+        if not task.cancelled() and (error := task.exception()) is not None:
+            log.warning("cannot create the off-site repository: %s", error)
+
+    if access.repository not in _creations:
+        _creations[access.repository] = asyncio.create_task(create(), name="off-site repository")
+        _creations[access.repository].add_done_callback(ended)
+    return _creations[access.repository]
+
+
+@contextlib.contextmanager
+def _probed(access: Access) -> Iterator[Restic]:
+    advice = ADVICE | {
+        "wrong password": "it has the state backups of another cluster; use another path, or restore that cluster",
+        WRONG_KEYS: "the server does not accept the keys",
+    }
+    with tempfile.TemporaryDirectory() as scratch, repository.opened(access, Path(scratch)) as place:
+        yield Restic(place, advice)

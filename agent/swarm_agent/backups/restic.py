@@ -61,6 +61,10 @@ _ADVICE = {
         "restic 0.14 cannot create a repository with keys that are limited to a prefix; "
         "run restic init there once, with a newer restic or with keys for the whole bucket"
     ),
+    "already contains keys": (
+        "its creation was interrupted, or its file `config` is lost; move that folder away on the server, "
+        "or use another path"
+    ),
     "SSH_FX_FAILURE": "the server may be full",
     "already locked": "another restic uses the repository, or has left a lock that expires after 30 minutes",
 }
@@ -83,8 +87,10 @@ class Restic:
         """`advice`: what to do about an error that matches a key, instead of the advice for a service's labels."""
         self._repository, self._advice = repository, {**_ADVICE, **(advice or {})}
 
-    async def init(self) -> None:
-        await self._run("init")
+    async def init(self, *, seconds: float | None = None) -> None:
+        if (location := self._repository.location).startswith("/"):
+            await asyncio.to_thread(_drop_lone_keys, Path(location))
+        await self._run("init", seconds=seconds)
 
     async def snapshots(self) -> list[Snapshot]:
         """The cluster's backups, newest first. Raises NoRepository."""
@@ -237,6 +243,15 @@ class _Incomplete(BackupError):
 
 class _Hopeless(Exception):
     """restic retries an error that will not pass."""
+
+
+def _drop_lone_keys(folder: Path) -> None:
+    """restic writes the key before `config`. After an interruption there, newer versions refuse the folder, and older
+    ones may open the next repository with the wrong key."""
+    keys = list(folder.glob("keys/*"))
+    if keys and all(path.is_dir() or path in keys for path in folder.rglob("*")):
+        for key in keys:
+            key.unlink()
 
 
 def _is_held_here(lock: Mapping[str, Any]) -> bool:

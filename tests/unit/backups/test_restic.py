@@ -1,6 +1,7 @@
 """The calls of restic, with the versions of Debian 12 and 13, on a folder and on S3."""
 
 import asyncio
+import contextlib
 import json
 import os
 import signal
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups import repository, room, state_files
+from swarm_agent.backups import offsite, repository, room, state_files
 from swarm_agent.backups import restic as restic_module
 from swarm_agent.backups.download import download
 from swarm_agent.backups.errors import BackupError
@@ -50,6 +51,41 @@ def snapshot(day, series="ours"):
 
 def files_with(folder: Path, text):
     return [path for path in folder.rglob("*") if path.is_file() and text in path.read_bytes()]
+
+
+async def test_a_folder_whose_creation_was_interrupted_is_created_again(tmp_path):
+    with opened(tmp_path) as place:
+        restic, folder = Restic(place), tmp_path / "repository"
+        await restic.init()
+        (folder / "config").unlink()
+        await restic.init()
+        [key] = (folder / "keys").iterdir()
+        assert await restic.snapshots() == []
+        (folder / "config").unlink()
+        (folder / "index" / ("0" * 64)).write_text("it has held a backup, which only that key can open")
+        with contextlib.suppress(BackupError):
+            await restic.init()
+        assert key.exists()
+
+
+async def test_the_test_of_a_slow_repository_does_not_interrupt_its_creation(tmp_path, monkeypatch):
+    began, go_on, init = asyncio.Event(), asyncio.Event(), Restic.init
+
+    async def slowly(restic, **options):
+        began.set()
+        await go_on.wait()
+        await init(restic, **options)
+
+    monkeypatch.setattr(Restic, "init", slowly)
+    monkeypatch.setattr(offsite, "PROBE_SECONDS", 120.0)
+    access = Access(f"{tmp_path}/repository", b"hunter2")
+    first = asyncio.create_task(offsite.probe(access, write=True))
+    await began.wait()
+    first.cancel()  # as its timeout does
+    second = asyncio.create_task(offsite.probe(access, write=True))
+    go_on.set()
+    assert await second == []
+    assert len(list((tmp_path / "repository/keys").iterdir())) == 1
 
 
 async def test_backups_are_stored_listed_expired_and_restored(tmp_path):

@@ -10,8 +10,10 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from rich.console import Console
 
 from swarm_agent.cli import main as swarmctl
 from swarm_agent.cli.client import Agent, CommandError
@@ -27,6 +29,7 @@ ON_HOSTS_ONLY = {
     "state fetch": "it runs that host's restic",
 }
 _READING = {"status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups"}
+_ADVISING = {"volume", "offsite", "state"}
 _WITHOUT_QUORUM = {"status", "members", "mesh"}
 
 
@@ -48,6 +51,13 @@ def _renamed(text: str) -> str:
     return re.sub(rf"(?<!sudo )\bswarmctl (?!{'|'.join(ON_HOSTS_ONLY)})", "swarm ", text)
 
 
+class _AdviceConsole(Console):
+    """Names `swarm` in the advice that a command prints, as in its errors."""
+
+    def print(self, *objects: Any, **options: Any) -> None:
+        super().print(*(_renamed(it) if isinstance(it, str) else it for it in objects), **options)
+
+
 def _run(name: str, command: Callable[..., None], session: Session) -> None:
     if name in ON_HOSTS_ONLY:
         raise ClientError(f"run `swarmctl {name}` on a host, because {ON_HOSTS_ONLY[name]}")
@@ -57,8 +67,10 @@ def _run(name: str, command: Callable[..., None], session: Session) -> None:
         if name.split()[-1] not in _READING:
             session.output.aside(f"On {session.manager}")
     arguments = argparse.Namespace(**{**vars(session.options), "run": command})
+    prints_json = getattr(arguments, "as_json", False) or name.endswith(" inspect")
+    advises = name.split()[0] in _ADVISING and not prints_json
     try:
-        swarmctl.execute(agent, arguments, swarmctl.console_for(sys.stdout))
+        swarmctl.execute(agent, arguments, swarmctl.console_for(sys.stdout, _AdviceConsole if advises else Console))
     except CommandError as error:
         text = _renamed(str(error))
         if str(agent.path) in text:

@@ -36,9 +36,9 @@ def add_commands(commands: Commands) -> None:
         module.add_commands(commands)
 
 
-def console_for(stream: TextIO) -> Console:
+def console_for(stream: TextIO, kind: type[Console] = Console) -> Console:
     """Create a console. It wraps lines on a terminal, but keeps each row on one line in a file or pipe."""
-    return Console(file=stream, width=None if stream.isatty() else UNFOLDED, highlight=False, markup=False, emoji=False)
+    return kind(file=stream, width=None if stream.isatty() else UNFOLDED, highlight=False, markup=False, emoji=False)
 
 
 def execute(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:

@@ -7,6 +7,7 @@ With the repository's address, its keys and the state's password, you can get ev
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import secrets
@@ -37,7 +38,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--keys-file", required=True, metavar="FILE", help="the keys for S3 or SFTP; - reads a pipe")
     parser.add_argument(
         "--password-file",
-        type=Path,
+        type=_file_name,
         metavar="FILE",
         help="the state's password; if state backups are off and the file is missing, a new one is written to it "
         "(default: ~/swarm-state-CLUSTER.key)",
@@ -47,6 +48,12 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--init", action="store_true", help="create repositories again that are gone")
     add_command(actions, "resume", resume, "let a restored cluster write to the repository")
     add_command(actions, "off", off, "make no more copies")
+
+
+def _file_name(text: str) -> Path:
+    if not text:
+        raise argparse.ArgumentTypeError("the file's name is empty")
+    return Path(text)
 
 
 def set_repository(agent: Agent, console: Console, repository: str, keys_file: str, password_file: Path | None) -> None:
@@ -75,6 +82,8 @@ def set_repository(agent: Agent, console: Console, repository: str, keys_file: s
 
 
 def _text_of(name: str) -> str:
+    if not name:
+        raise CommandError("the name of the keys file is empty")
     try:
         if name == "-":
             content = sys.stdin.buffer.read(MAX_SECRET + 1)
@@ -116,12 +125,12 @@ def _print_what_to_keep(console: Console, found: Json, password_file: Path | Non
 
 
 def status(agent: Agent, console: Console, as_json: bool) -> None:
-    """Show the newest off-site backup of the state and of each volume. It fails if a copy is late or has failed."""
+    """Show the newest off-site backup of the state and of each volume. It fails if the copy is off, late or failed."""
     found = _read(agent)
     if as_json:
         console.print(json.dumps(found, indent=2), soft_wrap=True)
     elif not found["Repository"]:
-        console.print("The cluster has no off-site copy. Turn it on with: swarmctl offsite set")
+        raise CommandError("the cluster has no off-site copy; turn it on with swarmctl offsite set")
     else:
         _show(console, found)
 

@@ -1,0 +1,40 @@
+"""`swarm offsite` on a laptop: its exit code, and the program that its advice names."""
+
+import argparse
+from types import SimpleNamespace
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+
+from swarm_agent.cli.client import Agent
+from swarm_cli import cluster_verbs
+
+
+@pytest.fixture
+def swarm(monkeypatch):
+    def run(*words, repository=""):
+        status = {"Repository": repository, "Paused": bool(repository), "Copies": []}
+        monkeypatch.setattr(Agent, "json", lambda *_: status)
+        parser = argparse.ArgumentParser(prog="swarm")
+        cluster_verbs.add_commands(parser.add_subparsers())
+        options = parser.parse_args(["offsite", *words])
+        options.run(SimpleNamespace(options=options, manager=SimpleNamespace(socket="/none")))
+
+    return run
+
+
+def test_status_fails_while_the_copy_is_off(swarm):
+    with pytest.raises(ClientError, match="turn it on with swarm offsite set"):
+        swarm("status")
+    swarm("status", "--json")
+
+
+def test_printed_advice_names_swarm(swarm, capsys):
+    swarm("status", repository="s3:https://s3.example.com/backups")
+    assert capsys.readouterr().out.endswith("  swarm offsite resume\n")
+
+
+def test_an_empty_file_name_is_refused(swarm, capsys):
+    with pytest.raises(SystemExit):
+        swarm("set", "s3:https://s3.example.com/backups", "--keys-file", "keys", "--password-file", "")
+    assert "the file's name is empty" in capsys.readouterr().err

@@ -7,7 +7,8 @@ import time
 import msgspec
 from rich.console import Console
 
-from swarm_agent.model.proofs import ProofHealth, ProofOutcome
+from swarm_agent.model.backups import STATE
+from swarm_agent.model.proofs import ProofHealth, ProofOutcome, ProofVerdict
 
 from . import backup_jobs as jobs
 from .client import Agent, CommandError, Commands, add_command, add_json
@@ -42,7 +43,8 @@ def verify(agent: Agent, console: Console, name: str, node: str, last: bool, can
 
 def _prove(agent: Agent, console: Console, name: str, node: str) -> ProofOutcome:
     started = jobs.start(agent, console, name, "proof", {"Node": node})
-    console.print(f"{name}: proving {jobs.described(started['Snapshot'])} on {started['Hostname']}", soft_wrap=True)
+    backup = jobs.described(started["Snapshot"] | ({"Dump": False} if name == STATE else {}))
+    console.print(f"{name}: proving {backup} on {started['Hostname']}", soft_wrap=True)
     phase = ""
     while True:
         health = _read(agent, name)
@@ -89,6 +91,8 @@ def _show(console: Console, name: str, outcome: ProofOutcome) -> None:
         console.print("The last output:")
         for line in outcome.output.splitlines():
             console.print(f"  {line}", soft_wrap=True, markup=False)
+    if outcome.verdict is ProofVerdict.FAILED:
+        raise CommandError(f"{name}: {outcome.text}\nFor the next steps, see docs/guide/proofs.md#after-a-failed-proof")
     if not outcome.verdict.is_success or outcome.snapshot is None:
         raise CommandError(f"{name}: {outcome.text}")
     backup = outcome.snapshot.id[: jobs.ID]

@@ -45,7 +45,7 @@ class ProofVerdict(enum.StrEnum):
 
 
 MEANINGS = {
-    ProofVerdict.READ: "the dump was read whole, but not loaded",
+    ProofVerdict.READ: "the backup was read whole, but not loaded",
     ProofVerdict.RESTORED: "the files were restored, but no service has run on them",
     ProofVerdict.STARTED: "the service started on the restored files, but nothing has checked its data",
     ProofVerdict.HEALTHY: "the service passed its health check on the restored files",
@@ -118,6 +118,18 @@ class ProofState(Stored, frozen=True):
     proven: ProofOutcome | None = None  # the last success
     failure: ProofOutcome | None = None  # the last failure, unless a success has followed
     last: ProofOutcome | None = None  # of any kind
+
+    def doubt(self, backup: Snapshot) -> str:
+        """Why this backup may be useless; "" if no proof says so. It speaks of the backup as "it"."""
+
+        def is_about(outcome: ProofOutcome | None) -> bool:
+            return outcome is not None and outcome.snapshot is not None and outcome.snapshot.origin == backup.origin
+
+        if self.failure is None:
+            return ""
+        if is_about(self.failure):
+            return f"it failed its proof ({self.failure.reason})"
+        return "" if is_about(self.proven) else f"the last proof, of another backup, failed ({self.failure.reason})"
 
 
 class ProofHealth(Object, frozen=True):

@@ -55,7 +55,8 @@ def without_control(trial: ServiceTrial, real: StartResult) -> ProofResult | Non
     """The failure that needs no control: the user has chosen the check, or the same service has got further before."""
     earlier = _REACHED.get(trial.earlier, Reach.ENDED) if trial.earlier is not None else Reach.ENDED
     if real.fault and trial.command:
-        return ProofResult(ProofVerdict.FAILED, real.fault, real.output)
+        source = f"; it is in the label {VERIFY_COMMAND}" if real.reach is Reach.RUNS else ""
+        return ProofResult(ProofVerdict.FAILED, real.fault + source, real.output)
     if real.fault and real.reach < earlier:
         return ProofResult(ProofVerdict.FAILED, f"{real.fault}, unlike in an earlier proof", real.output)
     return None

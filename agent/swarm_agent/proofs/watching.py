@@ -47,13 +47,16 @@ async def observe(engine: Engine, container: str, wanted: Expectation, *, has_ow
             raise
         return StartResult(Reach.ENDED, fault="the service's container did not start", output=str(error))
     began, said, is_ready, spent = _clock(), "", False, 0.0
+    code: int | None = None
     while True:
         left = (wanted.seconds - spent) / CROWDED
         if wanted.check:
             patience = max(min(left, wanted.check_seconds or left), LONGEST_PAUSE)
-            is_ready = bool(wanted.ready) and (await _run(engine, container, wanted.ready, patience))[0]
-            has_passed, said = await _run(engine, container, wanted.check, patience)
-            if has_passed:
+            is_ready = bool(wanted.ready) and (await _run(engine, container, wanted.ready, patience))[0] == 0
+            answer = await _run(engine, container, wanted.check, patience)
+            if answer[0] is not None or code is None:  # the last attempt may have had only a few seconds
+                code, said = answer
+            if code == 0:
                 return StartResult(Reach.PASSED, _clock() - began)
         state = (await engine.get(dict[str, Any], f"/containers/{container}/json"))["State"]
         spent = _clock() - began
@@ -66,6 +69,7 @@ async def observe(engine: Engine, container: str, wanted: Expectation, *, has_ow
             if not wanted.check:
                 return StartResult(Reach.RUNS, spent)
             fault = f"{wanted.name} did not succeed within {wanted.seconds:.0f} s"
+            fault += f" (exit code {code})" if code is not None else ""
             return StartResult(Reach.RUNS, spent, fault, said or await _log(engine, container))
         await asyncio.sleep(min(max(PAUSE, spent / 10), LONGEST_PAUSE))
 
@@ -74,8 +78,8 @@ def _clock() -> float:
     return time.monotonic() - (1 - CROWDED) * crowded_seconds()
 
 
-async def _run(engine: Engine, container: str, arguments: Sequence[str], seconds: float) -> tuple[bool, str]:
-    """Whether the command succeeds in time, and the end of its output. One that hangs ends with the container."""
+async def _run(engine: Engine, container: str, arguments: Sequence[str], seconds: float) -> tuple[int | None, str]:
+    """The exit code if the command ends in time, and the end of its output. One that hangs ends with the container."""
     request = {"Cmd": arguments, "AttachStdout": True, "AttachStderr": True}
     start = json.dumps({"Detach": False, "Tty": False}).encode()
     try:
@@ -85,11 +89,11 @@ async def _run(engine: Engine, container: str, arguments: Sequence[str], seconds
                 if reply.status >= 400:
                     raise refusal(reply.status, await reply.read())
                 said = await _end_of(reply.content)
-            return await dump.exit_code(engine, id_) == 0, said
+            return await dump.exit_code(engine, id_), said
     except TimeoutError:
-        return False, f"no answer within {seconds:.0f} s"
+        return None, f"no answer within {seconds:.0f} s"
     except EngineRefusal as error:  # the container may have ended
-        return False, str(error)
+        return None, str(error)
 
 
 async def _log(engine: Engine, container: str) -> str:

@@ -16,6 +16,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model.backups import BackupState, OffsiteCopy
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.offsite import OFFSITE, Offsite
+from swarm_agent.model.proofs import ProofOutcome, ProofState
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
@@ -139,6 +140,13 @@ async def test_a_failed_recovery_names_the_same_backup_off_the_site_and_then_an_
     await bench.restore(Snapshot=older.id, ReplaceGeneration=1)
     await bench.finish(bench.state().job.node_id, error="a damaged file")
     assert bench.state().outcomes[0].error == "a damaged file"
+
+
+async def test_the_plan_of_a_recovery_says_that_its_backup_failed_its_proof(bench, backup):
+    await bench.store.update(lambda tx: tx.create(ProofState(id="db", failure=ProofOutcome(snapshot=backup))))
+    await search(bench, {"host2": [backup]})
+    assert "failed its proof" in (await planned(bench))["Warnings"][0]
+    assert "failed its proof" in (await bench.restore(Node="host2", DryRun=True))["Warnings"][-1]
 
 
 async def test_a_series_that_began_after_the_state_was_saved_is_the_newest(bench, backup):

@@ -8,6 +8,7 @@ from swarm_agent.manager.loss.report import predict_together
 from swarm_agent.model.backups import CLUSTER, STATE, OffsiteCopy
 from swarm_agent.model.objects import FeatureLevel
 from swarm_agent.model.offsite import OFFSITE, Offsite
+from swarm_agent.model.proofs import ProofOutcome, ProofState
 from tests.named_commands import check, in_text
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
@@ -73,6 +74,20 @@ def test_the_offsite_copy_survives_all_hosts():
     assert found["state"].startswith("warning") and command.startswith(f"swarm restore {BUCKET} SERVER...")
     assert lose([A, B, C], *DATABASE, *copied, backups("data-id"))[1]["volume"].startswith("bad")
     assert not report(*DATABASE, *copied).no_offsite_copy
+
+
+def test_a_backup_does_not_count_as_good_after_a_failed_proof():
+    saved = backups("data-id", offsite=True)
+    copied = *DATABASE, Offsite(id=OFFSITE, repository=BUCKET), backups(STATE, offsite=True), saved
+    for snapshot, text in ((saved.last, "but it failed its proof"), (replace(saved.last, job="0"), "another backup")):
+        proofs = ProofState(id="data-id", failure=ProofOutcome(snapshot=snapshot, reason="no rows"))
+        summary, found, _ = lose([A, B, C], *copied, proofs)
+        assert found["volume"].startswith("bad") and text in found["volume"] and "no rows" in found["volume"]
+        assert summary == "Losing all hosts would cost perhaps all data of volume data"
+    passed = replace(proofs, proven=ProofOutcome(snapshot=saved.last))
+    assert lose([A, B, C], *copied, passed)[1]["volume"].startswith("warning")
+    of_state = ProofState(id=STATE, failure=ProofOutcome(snapshot=saved.last))
+    assert lose([A, B, C], *copied, of_state)[1]["state"].startswith("bad")
 
 
 def test_only_a_cluster_with_data_at_risk_hears_of_the_offsite_copy():

@@ -186,7 +186,8 @@ async def test_a_good_backup_passes_on_another_host(with_rows, bench):
     outcome = await with_rows.verify()
     assert outcome.verdict == "checked", outcome
     await with_rows.declare(verify_command=QUERY.replace("notes", "orders"), verify_within="2s")
-    assert "the command did not succeed" in (await with_rows.verify()).reason
+    reason = (await with_rows.verify()).reason
+    assert "the command did not succeed" in reason and "swarm.backup.verify_command" in reason
     assert bench.proofs().state == "failed"
 
 
@@ -285,7 +286,8 @@ async def test_the_copy_has_its_files_and_nothing_of_the_host(cluster, bench, tm
     assert list(found["Config"]["Labels"]) == [starts.LABEL]
     assert {it["Destination"] for it in found["Mounts"]} == {"/data", "/other", "/page", "/conf", "/run/secrets/token"}
     assert not {"db", "wal"} & set(cluster.docker("volume", "ls", "-q").split())
-    assert (await cluster.result(started)).output == "70 app rows hello on … lo"
+    outcome = await cluster.result(started)
+    assert outcome.output == "70 app rows hello on … lo" and "exit code 1" in outcome.reason
     assert cluster.leftovers() == []
 
 

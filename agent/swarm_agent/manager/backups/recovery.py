@@ -12,6 +12,7 @@ from swarm_agent.model.backup_labels import REPOSITORY
 from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Node
+from swarm_agent.model.proofs import ProofState
 from swarm_agent.model.volume_api import CopyInfo
 from swarm_agent.model.volume_messages import MarkerState
 from swarm_agent.model.volumes import Volume
@@ -76,7 +77,7 @@ def _entry(view: Reader, volume: Volume, target_id: str, owners: NewOwners) -> R
         problem = f"{host} cannot read its newest backup, of {snapshot.time[:19]}Z; recover it on {reader}, which can"
         return replace(entry, snapshot=snapshot, problem=problem)
     place = findings.place_of(state, usable) if state is not None and usable is not None else ""
-    warnings = doubts(view, volume, usable) + _out_of_step(view, volume, usable)
+    warnings = failed_proof(view, volume, usable) + doubts(view, volume, usable) + _out_of_step(view, volume, usable)
     return replace(entry, snapshot=usable, place=place, lack=_lack(view, volume, usable), warnings=warnings)
 
 
@@ -108,6 +109,12 @@ def _only_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str
 
 
 # --- what the user must know -----------------------------------------------------------------------------------------
+
+
+def failed_proof(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
+    proofs = view.get(ProofState, volume.id)
+    doubt = proofs.doubt(snapshot) if proofs is not None and snapshot is not None else ""
+    return [f"this backup may be useless: {doubt}; see swarmctl volume backups {volume.name}"] if doubt else []
 
 
 def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:

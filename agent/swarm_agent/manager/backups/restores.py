@@ -160,6 +160,7 @@ def _warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapsh
         found.append(f"{volume.hostname} must be switched off: if it is only cut off, its task still runs")
     elif others := [it.name for it in recovery.group_of(view, volume) if it.id != volume.id]:
         found.append(f"the other volumes of its tasks keep their present data: {', '.join(others)}")
+    found += recovery.failed_proof(view, volume, snapshot)
     return found + (recovery.doubts(view, volume, snapshot) if records.data_is_lost(view, volume) else _missing(state))
 
 

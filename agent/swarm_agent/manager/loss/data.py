@@ -12,6 +12,7 @@ from swarm_agent.manager.volumes.records import by_name, found_on, hostname, nam
 from swarm_agent.model.backups import STATE, BackupState, Snapshot
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.proofs import ProofState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume_labels import LABEL, LOCAL, MANAGED, REPLICATED, mounts_of, says_replicated
 from swarm_agent.model.volumes import Volume
@@ -29,9 +30,18 @@ def _age(run: Rehearsal, backup: Snapshot) -> str:
     return f"{age_text((run.now - parse_rfc3339(backup.time)) / SECOND)} old"
 
 
-def _backup_text(run: Rehearsal, backup: Snapshot) -> str:
-    kind = "dump" if backup.dump else "backup"
+def _backup_text(run: Rehearsal, backup: Snapshot, *, is_dump: bool = False) -> str:
+    kind = "dump" if is_dump else "backup"
     return f"has {f'an off-site {kind}' if backup.offsite else f'a {kind}'} that is {_age(run, backup)}"
+
+
+def _doubt(run: Rehearsal, volume_id: str, backup: Snapshot) -> str:
+    proofs = run.before.get(ProofState, volume_id)
+    return proofs.doubt(backup) if proofs is not None else ""
+
+
+def _prove_again(name: str) -> str:
+    return f"repair the cause, make a new backup, and run `swarmctl volume verify {name}`"
 
 
 def of_managers(run: Rehearsal) -> Iterator[LossFinding]:
@@ -49,6 +59,9 @@ def of_managers(run: Rehearsal) -> Iterator[LossFinding]:
 def _of_state(run: Rehearsal) -> LossFinding:
     if backup := surviving_backup(run, STATE):
         text, remedy = f"the cluster's state {_backup_text(run, backup)}", f"after the loss, run {way_back(run)}"
+        if doubt := _doubt(run, STATE, backup):
+            cost = "perhaps the cluster's state"
+            return LossFinding("state", "", BAD, f"{text}, but {doubt}", _prove_again(STATE), cost)
         return LossFinding("state", "", WARNING, text, remedy, "the state's last changes")
     if run.leaves_no_host:
         text, remedy = "the cluster's state, with its secrets, has no backup off the site", _offsite_remedy(run, STATE)
@@ -71,9 +84,13 @@ def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossF
         remedy = f"after a loss for good, `{recover} --empty` replaces the slot"
         return LossFinding("volume", name, OK, f"volume {name} is replicated by slots on other hosts", remedy)
     backup = surviving_backup(run, volume.id)
+    doubt = _doubt(run, volume.id, backup) if backup is not None else ""
     if backup is not None:
-        text, cost = f"volume {name} {_backup_text(run, backup)}", f"the last changes of volume {name}"
-        if not commands(run):
+        text = f"volume {name} {_backup_text(run, backup, is_dump=backup.dump)}"
+        cost = f"the last changes of volume {name}"
+        if doubt:
+            text, remedy, cost = f"{text}, but {doubt}", _prove_again(name), f"perhaps all data of volume {name}"
+        elif not commands(run):
             remedy = "without the cluster's state, only restic reads it; keep its password elsewhere"
         else:
             remedy = (
@@ -94,7 +111,7 @@ def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossF
             return LossFinding("volume", name, WARNING, text, SPREAD, f"perhaps volume {name}")
         remedy = f"if the slots replicate each other, label the service {REPLICATED}=true; otherwise, {remedy}"
         return LossFinding("volume", name, WARNING, f"{text}; other slots keep running", remedy, f"volume {name}")
-    return LossFinding("volume", name, WARNING if backup else BAD, text, remedy, cost)
+    return LossFinding("volume", name, WARNING if backup and not doubt else BAD, text, remedy, cost)
 
 
 def _is_one_of_several(run: Rehearsal, name: str, users: Sequence[Service]) -> bool:

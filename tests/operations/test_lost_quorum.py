@@ -64,7 +64,7 @@ def test_status_names_the_way_out_without_a_long_wait(notes: NotesCluster, loss:
 
 
 def test_one_command_brings_back_the_records_of_the_last_backup(notes: NotesCluster, loss: Loss) -> None:
-    told = notes.run("swarm recover --yes").out
+    told = notes.agree("swarm recover")
     assert f"{loss.survivor.name} becomes the only manager" in told
     assert f"Volume {VOLUME} of {loss.cut_off.name} is recovered from backup" in told and " old)" in told
     notes.check(loss.survivor.name)

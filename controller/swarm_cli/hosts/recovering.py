@@ -53,7 +53,8 @@ def recover(
         planned = operation.play("recover", *unlocking, recover_plan_only=True, swarm_unlock_key=no_key, **variables)
         plan = fact(planned, "quorum_plan")
         plan["refusals"] = list(map(_with_options, plan["refusals"]))
-        output.heading("Plan")
+        if plan["lines"]:
+            output.heading("Plan")
         show_plan(plan, output)
         volumes = fact(planned, "recovery_plan") if plan["action"] == RESUME else {**plan, "lines": []}
         show_plan(volumes, output)

@@ -35,6 +35,16 @@
         fail_msg: The cluster has changed since the plan was made. Nothing was changed.
         quiet: true
 
+    # The user may have thought about the plan for long. Without an agreed one, the plan has just waited for the loss.
+    - name: Check that the lost node is still down
+      ansible.builtin.assert:
+        that: node_all.nodes | selectattr('ID', 'in', replace_lost) | selectattr('Summary.state', 'eq', 'ready') | list | length == 0
+        fail_msg: >-
+          {{ swarm_named_node }} has come back, so it is not replaced. To keep it, run site.yml, which gives it its role again.
+          {{ ('That also adds ' ~ replace_name ~ ', unless you take it out with playbooks/remove_node.yml.') * (replace_name != target_node.host) }}
+        quiet: true
+      when: replace_agreed is defined
+
     - name: Check that the inventory has the new host
       ansible.builtin.assert:
         that: replace_name in groups['managers'] | union(groups['workers'] | default([]))

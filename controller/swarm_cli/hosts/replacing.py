@@ -25,6 +25,13 @@ from .recovery_text import fact, show_done, show_plan
 from .report import Result
 from .server import Server, inventory_name, parse
 
+_HAS_RETURNED = (
+    "{node} has come back, so its replacement has ended. Volumes that were already recovered stay where they are.\n"
+    "To keep {node}, run `swarm init`, which gives it its role again. That also adds the new server, unless you take "
+    "it out with `swarm host rm NAME`.\n"
+    "To exchange {node} without a loss, run `swarm init` and then `swarm host rm {node}`."
+)
+
 
 def replace(name: str, address: str | None, options: argparse.Namespace, output: Output) -> None:
     """Replace a host that is gone for good, or was reinstalled. Its volumes come from their newest backups.
@@ -44,6 +51,9 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
         operation.refuse_downgrade(servers)
         report = operation.play("find_lost_node", **given)
         plan, was = fact(report, "recovery_plan"), fact(report, "replace_was")
+        if was["is_back"] and fact(report, "target_node")["id"] in _noted(marker):
+            marker.unlink()
+            raise ClientError(_HAS_RETURNED.format(node=node))
 
         new, draft = _choose(operation, servers, old, typed, was, name)
         key = old_key if new == old else _look_at(operation, new)
@@ -52,7 +62,7 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
             _log_in(operation, new, old, servers, draft)
         _ask(operation, node, new, key, plan, options)
 
-        clusters.write(marker, "")
+        clusters.write(marker, "\n".join({*_noted(marker), *was["lost"]}))
         if key:
             host_keys.trust(new, key)
             _log_in(operation, new, old, servers, draft)
@@ -75,6 +85,11 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
     whom = f"{new.name} has replaced {'its former node' if new.name == node else node}"
     output.heading(f"{whom}, but not all services run yet." if done["services"] else f"{whom}, and all services run.")
     show_done(done, output)
+
+
+def _noted(marker: Path) -> list[str]:
+    """The ids of the nodes that an interrupted run has taken for lost."""
+    return marker.read_text(encoding="utf-8", errors="replace").split() if marker.exists() else []
 
 
 def _look_at(operation: Operation, server: Server) -> NewKey | None:

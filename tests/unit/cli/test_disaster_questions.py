@@ -20,7 +20,7 @@ FACTS = {
     "recovery_plan": PLAN,
     "restore_plan": PLAN,
     "quorum_plan": {**PLAN, "action": "force", "host": "host1"},
-    "replace_was": {"hostname": "host2"},
+    "replace_was": {"hostname": "host2", "is_back": False, "lost": ["id2"]},
 }
 COMMANDS = {
     "Replace host2?": "host replace host2",
@@ -89,3 +89,13 @@ def test_one_yes_starts_the_work(keyboard, capsys, question):
     with pytest.raises(Acted):
         main([*COMMANDS[question].split(), "--cluster", "default"])
     assert capsys.readouterr().err.count("[y/N]") == 1
+
+
+def test_an_interrupted_replacement_ends_if_the_old_node_returns(keyboard, capsys, monkeypatch):
+    words = ["host", "replace", "host2", "--yes", "--cluster", "default"]
+    with pytest.raises(Acted):
+        main(words)
+    facts = {**FACTS, "target_node": {"id": "id2"}, "replace_was": {"hostname": "host2", "is_back": True, "lost": []}}
+    monkeypatch.setattr(Operation, "play", lambda *arguments, **variables: SimpleNamespace(facts={"host1": facts}))
+    assert main(words) == 1 and "host2 has come back" in capsys.readouterr().err
+    assert not list(clusters.home().rglob("replacing-*"))

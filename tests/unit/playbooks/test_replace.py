@@ -54,6 +54,16 @@ def test_a_host_that_runs_is_not_replaced(fleet: Fleet) -> None:
     assert done.code != 0 and "node2 runs and is in the cluster" in done.text and not fleet.calls("swarm_node")
 
 
+def test_a_host_that_returns_after_the_plan_is_not_replaced(fleet: Fleet) -> None:
+    fleet.add("node1", member=True)
+    fleet.add("node2", member=True, dead=True, summary={"state": "ready"})
+    fleet.add("node3")
+    agreed = {"replace_agreed": {"refusals": [], "nodes": [{"id": "id-node2"}]}, "swarm_replacement": "node3"}
+    done = fleet.play(*REPLACE, "-e", json.dumps(agreed))
+    assert done.code != 0 and "node2 has come back" in done.text, done.text
+    assert not fleet.calls("swarm_node") and not fleet.host("node3")["node"]
+
+
 def with_identity(fleet: Fleet, node_id: str, manager_id: str) -> dict[str, Any]:
     """The variables of a host whose agent has saved this state."""
     (fleet.folder / "state").mkdir()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 
-from swarm_agent.manager.backups import cluster_state, comeback, findings, jobs, keepers, restores, search, steps
+from swarm_agent.manager.backups import cluster_state, comeback, findings, jobs, keepers, notes, restores, search, steps
 from swarm_agent.manager.backups import recovery as recoveries
 from swarm_agent.manager.backups.cluster_state import find_subject
 from swarm_agent.manager.backups.health import health
@@ -51,6 +51,7 @@ async def inspect(context: Context) -> Response:
         outcomes=state.outcomes,
         snapshots=state.snapshots,
         elsewhere=findings.unlisted(view, state, volume),
+        notes=notes.of_backups(view, state, volume.name),
         listed_at=state.listed_at,
         copies=state.copies,
         unstarted=unstarted,

@@ -89,6 +89,7 @@ def _table(found: Json) -> Table:
             note = "; ".join(filter(None, (note, f"only on {host}")))
         if place := "the off-site copy" if one.get("Offsite") else one.get("Repository"):
             note = "; ".join(filter(None, (note, f"in {place}")))
+        note = "; ".join(filter(None, (note, found.get("Notes", {}).get(one["ID"]))))
         when = jobs.moment(one["Time"]), jobs.age(one["Time"])
         table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
     return table

@@ -35,6 +35,8 @@ def await_tasks(agent: Agent, console: Console, names: Collection[str], done: st
                 told.add(reason)
                 console.print(f"waiting: {reason}", soft_wrap=True)
         time.sleep(jobs.POLL)
+    if told and not waits:
+        console.print("the tasks run")
     for reason in waits:
         console.print(f"Warning: {reason}", soft_wrap=True)
 

@@ -76,6 +76,7 @@ class Backups(Object, frozen=True):
     outcomes: list[JobOutcome] = always(list)
     snapshots: list[Snapshot] = always(list)
     elsewhere: list[Snapshot] = []  # what a search has found besides
+    notes: dict[str, str] = {}  # by a backup's id, for display
     listed_at: str = ""
     copies: list[RepositoryCopy] = []
     unstarted: Unstarted | None = None

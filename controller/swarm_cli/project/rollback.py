@@ -57,7 +57,7 @@ def rollback(session: Session, options: argparse.Namespace, output: Output) -> N
     merged = merges.wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
     files = folder_reading.volume_files(stack.client, changing.state, merged)
     plan = plan_rollback(replace(changing.state, volume_files=files), kept)
-    data_advice = way_back(changing.state.history, entry["Number"])
+    data_advice = way_back(changing.state.history, entry["Number"], changing.state.volumes, kept)
     plan.notes += data_advice
     about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
     output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")

@@ -69,6 +69,12 @@ def test_a_move_waits_for_the_other_volumes_and_all_their_tasks():
     assert run("move db host2", *arrival, RUNNING, waits("starting"), RUNNING, RUNNING).endswith("db is on host2")
 
 
+def test_a_wait_that_was_shown_ends_with_a_last_line(monkeypatch):
+    monkeypatch.setattr(volume_tasks, "QUIET_FOR", -1)
+    said = run("move db --cancel", READY, [READY], waits("starting"), RUNNING)
+    assert "waiting: pg is slow the tasks run" in said
+
+
 def test_a_cancelled_move_waits_for_the_tasks():
     assert "stays on host1" in run("move db --cancel", READY, [READY], waits("starting"), RUNNING)
 

@@ -6,7 +6,7 @@ import random
 import time
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import backing_up, reading, run
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment import backing_up, backup_plans, reading, run
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, READY, Status, Watch
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
@@ -56,6 +56,8 @@ class Host:
         [part] = order.parts
         if self.error:
             return PartResult(volume_id="a", error=self.error)
+        if part.job.action == "list":
+            return PartResult(volume_id="a", snapshots=self.snapshots)
         migration = self.store.view().by_name(Service, "shop_migrate")
         self.seen.append(migration and migration.spec.task_template.container_spec.image)
         new = Snapshot(
@@ -107,9 +109,26 @@ async def test_a_backup_comes_before_each_migration_of_data_and_the_history_lead
     assert (host.seen, migration(shop)) == (["app:1", "app:2"], "app:3")
     assert "shop_a 01010101" in await shop("history")
     assert [len(backups) for backups in await shop.history("Backups")] == [0, 0, 1, 1]
+    assert "before migrate in deployment 3" in await shop("volume backups shop_a")
     advice = await shop("rollback 1 --dry-run")
     assert "`swarm volume restore shop_a 01010101`" in advice and "02020202" not in advice
     assert "`swarm volume dump shop_a 02020202`" in (await shop("rollback --yes")).splitlines()[-1]
+
+
+def test_volumes_that_were_saved_together_are_restored_while_their_service_is_stopped():
+    def backup(name, id_):
+        snapshot = {"ID": id_ * 8, "Time": "2030-01-01T03:00:00Z", "Dump": False, "Job": "j"}
+        return {"Volume": name, "Before": "migrate", "Snapshot": snapshot}
+
+    history = [{"Number": 2, "Backups": [backup("data", "a"), backup("wal", "b")]}]
+    volumes = [{"Name": name, "Services": ["db"]} for name in ("data", "wal")]
+    services = {"db": {"Spec": {"Mode": {"Replicated": {"Replicas": 2}}}}}
+    assert [line.strip() for line in backup_plans.way_back(history, 1, volumes, services)[-4:]] == [
+        "docker --context swarm service scale db=0",
+        "swarm volume restore data aaaaaaaa",
+        "swarm volume restore wal bbbbbbbb",
+        "docker --context swarm service scale db=2",
+    ]
 
 
 async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monkeypatch):

@@ -158,10 +158,29 @@ def _warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapsh
         found.append("this backup holds earlier data of that name, possibly from another cluster")
     if jobs.is_lost(view, volume.node_id):
         found.append(f"{volume.hostname} must be switched off: if it is only cut off, its task still runs")
-    elif others := [it.name for it in recovery.group_of(view, volume) if it.id != volume.id]:
-        found.append(f"the other volumes of its tasks keep their present data: {', '.join(others)}")
+    elif others := [it for it in recovery.group_of(view, volume) if it.id != volume.id]:
+        names = ", ".join(it.name for it in others)
+        found.append(f"the other volumes of its tasks keep their present data: {names}")
+        found[-1] += _steps_together(view, volume, others, snapshot)
     found += recovery.failed_proof(view, volume, snapshot)
     return found + (recovery.doubts(view, volume, snapshot) if records.data_is_lost(view, volume) else _missing(state))
+
+
+def _steps_together(view: Reader, volume: Volume, others: list[Volume], snapshot: Snapshot) -> str:
+    """How to restore the volumes that were saved in the same pause, so that no task starts on a mixture."""
+    commands = []
+    for other in others:
+        state = view.get(BackupState, other.id)
+        if state is not None and not (state.last and state.last.job == state.restored_from == snapshot.job):
+            saved = (it for it in state.snapshots if it.job == snapshot.job)
+            commands += [f"swarmctl volume restore {other.name} {it.id[:8]}" for it in saved]
+    if not commands:
+        return ""
+    scales = " ".join(f"{it.spec.name}=0" for it in records.services_of(view, volume.name))
+    return (
+        f". A task that starts now sees a mixture. To restore them together, stop the tasks first "
+        f"(docker --context swarm service scale {scales}), and also run {', and '.join(commands)}"
+    )
 
 
 def _missing(state: BackupState) -> list[str]:

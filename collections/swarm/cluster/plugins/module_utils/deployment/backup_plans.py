@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import graphlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
 
@@ -24,6 +24,7 @@ from .state import SLOT, State, mounts_in
 BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
 _COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
 _SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
+_SCALE = "docker --context swarm service scale"
 ID = 8  # characters of a backup's id that are shown, as in restic
 
 Needs = dict[str, dict[str, str]]
@@ -133,22 +134,42 @@ def described(backup: Json) -> str:
     return f"{kind} {backup['Snapshot']['ID'][:ID]} of volume {backup['Volume']}"
 
 
-def way_back(history: list[Json], number: int) -> list[str]:
-    """Tell how to get the data that deployment `number` has left: each volume's first backup after it."""
+def way_back(history: list[Json], number: int, volumes: Sequence[Json], services: Mapping[str, Json]) -> list[str]:
+    """Tell how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
+    the managed ones, and `services` those after the rollback, by name."""
     first: dict[str, tuple[Json, Json]] = {}
     for entry in (it for it in history if it["Number"] > number):
         for backup in backups_of(entry):
             first.setdefault(backup["Volume"], (entry, backup))
+    together: dict[str, list[tuple[Json, Json]]] = {}
+    for entry, backup in first.values():
+        together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))
     lines = []
-    for name, (entry, backup) in first.items():
-        snapshot = backup["Snapshot"]
-        moment = f"{snapshot['Time'][:10]} {snapshot['Time'][11:19]} UTC"
-        if snapshot["Dump"]:
-            way = f"load the output of `swarm volume dump {name} {snapshot['ID'][:ID]}` into the database"
-        else:
-            way = f"run `swarm volume restore {name} {snapshot['ID'][:ID]}`"
-        lines += [
-            f"Deployment {entry['Number']} made {described(backup)} before {backup['Before']}, at {moment}.",
-            f"To return to that data and give up all later changes, {way} after the rollback.",
-        ]
+    for members in together.values():
+        for entry, backup in members:
+            moment = f"{backup['Snapshot']['Time'][:10]} {backup['Snapshot']['Time'][11:19]} UTC"
+            lines.append(
+                f"Deployment {entry['Number']} made {described(backup)} before {backup['Before']}, at {moment}."
+            )
+        lines += _steps([backup for _entry, backup in members], volumes, services)
     return lines
+
+
+def _steps(backups: list[Json], volumes: Sequence[Json], services: Mapping[str, Json]) -> list[str]:
+    """The backups of one job. A restore starts the tasks, so several volumes need their services stopped."""
+    aim = "To return to that data and give up all later changes"
+    arguments = [f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups]
+    if backups[0]["Snapshot"]["Dump"]:
+        return [f"{aim}, load the output of `swarm volume dump {arguments[0]}` into the database after the rollback."]
+    if len(backups) == 1:
+        return [f"{aim}, run `swarm volume restore {arguments[0]}` after the rollback."]
+    names = {it["Volume"] for it in backups}
+    users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})
+    replicas = {user: read(services.get(user), "Spec.Mode.Replicated.Replicas") for user in users}
+    steps = [
+        *(f"{_SCALE} {user}=0" for user, count in replicas.items() if count),
+        *(f"swarm volume restore {it}" for it in arguments),
+        *(f"{_SCALE} {user}={count}" for user, count in replicas.items() if count),
+    ]
+    why = "These volumes belong together, so no task may run until all are restored."
+    return [f"{why} {aim}, run these after the rollback (docker on a manager):", *(f"  {step}" for step in steps)]

@@ -1,0 +1,31 @@
+"""What a user reads before a restore: the notes in the list, and the steps for volumes that belong together."""
+
+from msgspec.structs import replace
+
+from swarm_agent.model.backups import BackupState
+from swarm_agent.model.proofs import ProofOutcome, ProofState
+from tests.unit.backups.bench import HOUR, V1
+
+
+async def test_a_restore_names_the_steps_for_the_other_volumes_of_its_backup(bench):
+    await bench.backed_up("db", "wal")
+    [warning] = (await bench.restore(DryRun=True))["Warnings"]
+    sibling = f"swarmctl volume restore wal {bench.snapshots['wal'][0].id[:8]}"
+    assert "service scale app=0" in warning and sibling in warning
+    await bench.change(BackupState, "wal", restored_from=bench.snapshots["wal"][0].job)
+    [warning] = (await bench.restore(DryRun=True))["Warnings"]
+    assert sibling not in warning
+
+
+async def test_the_list_marks_the_default_backup_and_the_proofs(bench):
+    await bench.backed_up("db")
+    await bench.wait(HOUR)
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish()
+    new, old = bench.snapshots["db"]
+    assert "Notes" not in await bench.call("GET", f"{V1}/volumes/db/backups")
+    proofs = ProofState(id="db", proven=ProofOutcome(snapshot=old), failure=ProofOutcome(snapshot=new))
+    await bench.store.update(lambda tx: tx.create(proofs))
+    await bench.change(BackupState, "db", last=replace(old, generation=2))
+    notes = (await bench.call("GET", f"{V1}/volumes/db/backups"))["Notes"]
+    assert notes[new.id] == "failed its proof" and notes[old.id].startswith("the default for a restore; proven")

@@ -131,6 +131,35 @@ async def test_a_constraint_on_the_lost_host_follows_the_successor(hosts, before
     assert hosts.constraints("app") == [after] and owners(hosts)["db"] == ("host3", 2)
 
 
+async def keep_away(hosts, constraint):
+    template = {"ContainerSpec": {"Image": "x"}, "Placement": {"Constraints": [constraint]}}
+    spec = {"Name": "away", "TaskTemplate": template, "Mode": {"Replicated": {"Replicas": 0}}}
+    await hosts.bench.call("POST", "/services/create", spec)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [("node.hostname != HOST1", "node.hostname!=host3"), (f"node.id!={LOST}", "node.id!=host3")]
+)
+async def test_a_service_that_avoided_the_lost_host_avoids_its_successor(hosts, before, after):
+    await keep_away(hosts, before)
+    assert (
+        f"Service away ({before}) is kept off the host that replaces host1."
+        in (await hosts.plan(successors=NEW))["lines"]
+    )
+    await hosts.run(successors=NEW)
+    assert hosts.constraints("away") == [after]
+
+
+async def test_a_service_may_stay_on_the_successor_of_several_hosts(hosts):
+    await keep_away(hosts, "node.hostname!=host1")
+    other = Node(id="other", spec=NodeSpec(role="worker"), status=NodeStatus(state="down"))
+    await hosts.bench.store.update(lambda tx: tx.create(other))
+    merging = Recovery(hosts, [LOST, "other"], successors={**NEW, "other": "host3"}, timeout=3)
+    await asyncio.to_thread(merging.run)
+    assert hosts.constraints("away") == ["node.hostname!=host1"]
+    assert "service away was kept off host1, but may run on host3" in merging.warnings[0]
+
+
 async def test_it_continues_after_an_interruption_at_any_write(hosts):
     await hosts.constrain("app", "node.hostname==host1")
     writes = 0

@@ -45,6 +45,7 @@ class Recovery:
         self._successors = dict(successors or {})
         self._access = Access(client, False, timeout)
         self._patience = min(PATIENCE, timeout)
+        self._hostnames: dict[str, str] = {}  # of the lost nodes, also after their removal
         self.actions: list[str] = []
         self.warnings: list[str] = []
 
@@ -53,11 +54,13 @@ class Recovery:
         lost = self._await_loss()
         services, living = self._client.get("/services"), self._living()
         managed = {volume["Name"] for volume in volumes.managed_volumes(self._client)}
-        entries, tied = [], []
+        entries, tied, notes = [], [], []
         for node in lost:
             entries += self._plan_volumes(node)
             tied += recovery_plan.tied_services(services, node, living, managed, node["id"] in self._successors)
-        return recovery_plan.make_plan(lost, entries, tied, self._without_images(), self._abandon)
+            if node["id"] in self._successors and not self._is_shared(node):
+                notes += recovery_plan.exclusion_lines(services, node, living)
+        return recovery_plan.make_plan(lost, entries, tied, notes, self._without_images(), self._abandon)
 
     def run(self, agreed: Json | None = None) -> Json:
         """Carry the plan out. With `agreed`, no volume gets older data than that plan has shown."""
@@ -70,6 +73,7 @@ class Recovery:
         for node in lost:
             self._demote(node)
             self._hand_over(node)
+            self._warn_of_exclusions(node)
         if self.actions:
             plan = self._checked(self.plan(), plan)
         restored = [volume for volume in plan["volumes"] if not volume["problem"]]
@@ -100,6 +104,11 @@ class Recovery:
         found = find_node(others, name) if (name := self._successors.get(lost["id"])) else None
         return node_summary(found) if found and read(found, "Status.State") == "ready" else None
 
+    def _is_shared(self, lost: Json) -> bool:
+        """Whether the node's successor also takes the place of another host."""
+        sharing = [node_id for node_id, name in self._successors.items() if name == self._successors[lost["id"]]]
+        return any(self._hostnames.get(node_id, lost["hostname"]) != lost["hostname"] for node_id in sharing)
+
     def _await_loss(self) -> list[Json]:
         """The lost nodes. One that was removed has no role, and is left out if no volume names it."""
 
@@ -122,6 +131,7 @@ class Recovery:
             for it in volumes.managed_volumes(self._client)
         }
         known = removed | listed
+        self._hostnames |= {node_id: node["hostname"] for node_id, node in known.items()}
         return [known[node_id] for node_id in dict.fromkeys(self._ids) if node_id in known]
 
     def _cluster_plan(self, lost: Json, target: str) -> list[Json]:
@@ -257,11 +267,11 @@ class Recovery:
 
     def _stale_services(self, lost: Json, successor: Json) -> dict[str, list[str]]:
         """The new constraints of the services that name the lost node, by the services' names."""
-        living = self._living()
+        living, is_shared = self._living(), self._is_shared(lost)
         return {
             service["Spec"]["Name"]: wanted
             for service in self._client.get("/services")
-            if (wanted := recovery_plan.repointed(service["Spec"], lost, successor, living))
+            if (wanted := recovery_plan.repointed(service["Spec"], lost, successor, living, is_shared=is_shared))
             != (read(service["Spec"], CONSTRAINTS) or [])
         }
 
@@ -288,11 +298,23 @@ class Recovery:
                 return {**spec, "TaskTemplate": {**template, "Placement": placement}}
 
             self._update(f"/services/{name}", placed)
-            self.actions.append(f"constrained service {name} to {host}")
+            self.actions.append(f"put {host} into the constraints of service {name}")
             self.warnings.append(
                 f"service {name} now has the constraints {', '.join(constraints)}. If a file names "
                 f"{lost['hostname']} or its id for it, change that before the next deployment."
             )
+
+    def _warn_of_exclusions(self, lost: Json) -> None:
+        """Those that remain after the handover."""
+        if (successor := self._successor(lost)) is None:
+            return
+        living = self._living()
+        self.warnings += [
+            f"service {it['Spec']['Name']} was kept off {lost['hostname']}, but may run on {successor['hostname']}, "
+            "which replaces other hosts too"
+            for it in self._client.get("/services")
+            if recovery_plan.exclusions(it["Spec"], lost, living)
+        ]
 
     def _remove(self, lost: Json, abandoned: list[str]) -> None:
         if not lost["role"]:

@@ -60,14 +60,26 @@ def ties(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
     return [it for it in constraints if _meets(lost, it) and not any(_meets(node, it) for node in living)]
 
 
-def repointed(spec: Json, lost: Json, successor: Json, living: Sequence[Json]) -> list[str]:
-    """The service's constraints, with the successor in the place of the lost node."""
-    stale = ties(spec, lost, living)
+def exclusions(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+    """The constraints with `!=` that name the lost node, and no living one."""
+
+    def names(node: Json, constraint: str) -> bool:
+        opposite = constraint.replace("!=", "==")
+        return "!=" in constraint and _asked(opposite)[0] in _NAMES and _meets(node, opposite)
+
+    constraints = read(spec, CONSTRAINTS) or []
+    return [it for it in constraints if names(lost, it) and not any(names(node, it) for node in living)]
+
+
+def repointed(spec: Json, lost: Json, successor: Json, living: Sequence[Json], *, is_shared: bool) -> list[str]:
+    """The service's constraints, with the successor in the place of the lost node. A successor of several hosts is not
+    excluded, because the service may have run on the others."""
+    stale = ties(spec, lost, living) + ([] if is_shared else exclusions(spec, lost, living))
     names = {"node.id": successor["id"], "node.hostname": successor["hostname"]}
 
     def rewritten(constraint: str) -> str:
-        key = _asked(constraint)[0]
-        return f"{key}=={names[key]}" if constraint in stale and key in names else constraint
+        key, operator = _asked(constraint.replace("!=", "=="))[0], "!=" if "!=" in constraint else "=="
+        return f"{key}{operator}{names[key]}" if constraint in stale and key in names else constraint
 
     return [rewritten(constraint) for constraint in read(spec, CONSTRAINTS) or []]
 
@@ -154,12 +166,17 @@ def without_images(images: Iterable[Json], services: Iterable[Json]) -> dict[str
 
 
 def make_plan(
-    nodes: list[Json], volumes: list[Json], services: list[Json], imageless: dict[str, str], abandon: bool
+    nodes: list[Json],
+    volumes: list[Json],
+    services: list[Json],
+    notes: list[str],
+    imageless: dict[str, str],
+    abandon: bool,
 ) -> Json:
     """The plan in the format that the module returns."""
     lines = [line for volume in volumes for line in _volume_lines(volume)]
     lines += [_service_line(service) for service in services]
-    lines += image_lines(imageless)
+    lines += notes + image_lines(imageless)
     lines += [f"Node {node['id']} ({node['hostname']}) is removed." for node in nodes if node["role"]]
     if any(not volume["problem"] for volume in volumes):
         lines.append("All changes after each backup are lost. The lost hosts must stay switched off.")
@@ -212,6 +229,15 @@ def _service_line(service: Json) -> str:
         return f"Service {name} cannot run until you change its constraint {constraints}."
     empty = f", WITHOUT its {' and '.join(service['data'])}, which the cluster has no backup of" * bool(service["data"])
     return f"Service {name} ({constraints}) goes to the host that replaces {service['lost']}{empty}."
+
+
+def exclusion_lines(services: Iterable[Json], lost: Json, living: Sequence[Json]) -> list[str]:
+    """The services that will avoid the lost node's successor."""
+    return [
+        f"Service {it['Spec']['Name']} ({' and '.join(found)}) is kept off the host that replaces {lost['hostname']}."
+        for it in services
+        if (found := exclusions(it["Spec"], lost, living))
+    ]
 
 
 def backup_text(volume: Json) -> str:

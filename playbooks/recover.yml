@@ -138,7 +138,7 @@
     - name: Recover the lost nodes' volumes
       ansible.builtin.include_tasks: tasks/recover_nodes.yml
       vars:
-        recover_nodes: "{{ quorum_restored.lost | default(quorum_plan.lost) }}"
+        recover_nodes: "{{ quorum_restored.lost | default(quorum_plan.lost) | reject('in', quorum_plan.kept) | list }}"
       when: quorum_plan.action == 'resume' or not (ansible_check_mode or quorum_only_plans)
 
     - name: Promote the surviving managers, and end the recovery
@@ -154,3 +154,8 @@
       ansible.builtin.debug:
         msg: Remove {{ quorum_plan.lost_hosts | join(', ') }} from the inventory.
       when: quorum_plan.lost_hosts | length > 0 and quorum_agreed is not defined and not quorum_only_plans
+
+    - name: Name the lost nodes that wait for a new server
+      ansible.builtin.debug:
+        msg: "{{ quorum_plan.kept.values() | list }}"
+      when: quorum_plan.kept | length > 0 and quorum_agreed is not defined and not quorum_only_plans

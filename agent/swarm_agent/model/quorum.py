@@ -85,6 +85,9 @@ class VolumeAtRisk(Object, frozen=True):
     generation: int = always(int)
     number: int = always(int)
     dump: bool = always(bool)
+    last_time: str = ""  # of its last backup, if that one is newer
+    last_hosts: list[str] = []  # the lost hosts that have that one
+    constraints: list[str] = []  # those of its services, if no survivor meets them
 
 
 class QuorumReport(Object, frozen=True):

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from swarm_agent.identity.addresses import split_host_port
-from swarm_agent.manager.backups import jobs, keepers, offsite
+from swarm_agent.manager.backups import findings, jobs, keepers, offsite
+from swarm_agent.manager.orchestrator.tasks import constraints_of, may_run_on
+from swarm_agent.manager.volumes import records
 from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Cluster, Node, Service
@@ -89,7 +91,7 @@ async def describe(
         common,
         changed_at=changed_at,
         nodes=sightings,
-        volumes=[_at_risk(view, volume, gone) for volume in volumes if volume.node_id in gone],
+        volumes=[at_risk(view, volume, gone) for volume in volumes if volume.node_id in gone],
         recovery=next((cluster.recovery for cluster in view.all(Cluster)), None),
     )
 
@@ -108,14 +110,27 @@ async def _knock(host: str, port: int) -> Presence:
     return Presence.AGENT
 
 
-def _at_risk(view: Reader, volume: Volume, gone: Collection[str]) -> VolumeAtRisk:
-    bare = VolumeAtRisk(name=volume.name, node_id=volume.node_id)
-    backup = _surviving_backup(view, volume, gone)
+def at_risk(view: Reader, volume: Volume, gone: Collection[str]) -> VolumeAtRisk:
+    """What the loss of the nodes in `gone` means for one of their volumes. Pure."""
+    bare = VolumeAtRisk(name=volume.name, node_id=volume.node_id, constraints=_unmet_constraints(view, volume, gone))
+    state, backup = view.get(BackupState, volume.id), _surviving_backup(view, volume, gone)
+    if state is not None and state.last is not None and findings.is_older_than_last(state, backup):
+        maker = volume.hostname if state.plan.repository == CLUSTER else state.last.hostname
+        hosts = sorted(it.hostname for it in state.copies if it.has(state.last)) or ([maker] if maker else [])
+        bare = replace(bare, last_time=state.last.time if hosts else "", last_hosts=hosts)
     if backup is None:
         return bare
     return replace(
         bare, backup=backup.id, time=backup.time, generation=backup.generation, number=backup.number, dump=backup.dump
     )
+
+
+def _unmet_constraints(view: Reader, volume: Volume, gone: Collection[str]) -> list[str]:
+    services = records.services_of(view, volume.name)
+    survivors = (node for node in view.all(Node) if node.id not in gone)
+    if any(all(may_run_on(service, node) for service in services) for node in survivors):
+        return []
+    return sorted({it for service in services for it in constraints_of(service.spec.task_template)})
 
 
 def _surviving_backup(view: Reader, volume: Volume, gone: Collection[str]) -> Snapshot | None:

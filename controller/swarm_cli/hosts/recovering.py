@@ -56,7 +56,7 @@ def recover(
         if plan["lines"]:
             output.heading("Plan")
         show_plan(plan, output)
-        volumes = fact(planned, "recovery_plan") if plan["action"] == RESUME else {**plan, "lines": []}
+        volumes = fact(planned, "recovery_plan") if plan["action"] == RESUME else {**plan, "lines": [], "kept": {}}
         show_plan(volumes, output)
         if dry_run:
             return
@@ -64,7 +64,7 @@ def recover(
         # At once, so that no command uses a lost manager that returns while this one is interrupted.
         _remember(operation, servers, plan["host"])
         if plan["action"] != FORGET:
-            agreed = {**plan, "lines": []}  # Ansible would read a host's error text as a template
+            agreed = {**plan, "lines": [], "kept": {}}  # Ansible would read a host's error text as a template
             report = operation.play("recover", quorum_agreed=agreed, recover_agreed=volumes, **variables)
             plan = fact(report, "quorum_plan")
             show_nodes(report.nodes, output)
@@ -75,7 +75,11 @@ def recover(
         for name in plan["lost_hosts"]:
             strike(operation, name)
             output.line(f"{name} is removed from the inventory.")
-        output.heading("The cluster has a quorum. Add new managers with: swarm host add --manager SERVER...")
+        if plan["kept"]:
+            output.heading("The cluster has a quorum, but some volumes still wait.")
+            show_done({"lines": plan["kept"].values()}, output)
+        else:
+            output.heading("The cluster has a quorum. Add new managers with: swarm host add --manager SERVER...")
 
 
 def _with_options(text: str) -> str:

@@ -136,3 +136,23 @@ def test_without_a_manager_a_worker_plans_with_a_state_backup():
     assert "state backup" in found["lines"][0] and "(10 minutes old)" in found["lines"][0]
     assert plan({"h6": manager(6, sighting(1, Presence.AGENT), from_backup=True)}, ADDRESSES)["refusals"]
     assert "`swarm restore`" in plan({"h6": host(6, state="absent", node_id="")}, ADDRESSES)["refusals"][0]
+
+
+BACKUP = {"backup": "abcdef0123", "time": rfc3339((NOW - 7200) * SECOND)}
+PINNED = VolumeAtRisk(name="data", node_id="n3", constraints=["node.hostname==h3"], **BACKUP)
+
+
+@pytest.mark.parametrize("fields", [{}, {"has_leader": True, "recovery": recovery(2, 3, finished=False)}])
+def test_a_node_waits_for_its_replacement_if_no_survivor_can_take_its_volume(fields):
+    other = VolumeAtRisk(name="files", node_id="n3", **BACKUP)
+    found = plan({"h1": manager(1, volumes=[PINNED, other], **fields)}, ADDRESSES)
+    assert list(found["kept"]) == ["n3"] and "h3" not in found["lost_hosts"] and "h2" in found["lost_hosts"]
+    text = "\n".join(found["lines"])
+    assert "node.hostname==h3" in text and "replace_node.yml -e swarm_node=h3" in text and "data, files" in text
+    assert "is recovered" not in text and "(10.0.0.3) is lost, and is removed" not in text
+
+
+def test_the_plan_names_a_newer_backup_that_only_lost_hosts_have():
+    volume = VolumeAtRisk(name="data", node_id="n3", last_time=rfc3339(NOW * SECOND), last_hosts=["h2", "h3"], **BACKUP)
+    text = "\n".join(plan({"h1": manager(1, volumes=[volume])}, ADDRESSES)["lines"])
+    assert "last backup, of 2027-01-15T08:00:00Z, only on h2, h3" in text and "or a newer one" not in text

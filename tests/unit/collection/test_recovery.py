@@ -12,10 +12,12 @@ from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
+from swarm_agent.model.backups import BackupState
 from swarm_agent.model.objects import Node, NodeStatus, Service
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.volume_messages import DataOrigin, Found, VolumeReport
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
+from swarm_agent.node import quorum
 from tests.unit.api.kit import Manager
 from tests.unit.backups.bench import new_bench
 
@@ -126,7 +128,8 @@ async def test_the_successor_gets_volumes_and_labels_and_the_node_goes(hosts):
 )
 async def test_a_constraint_on_the_lost_host_follows_the_successor(hosts, before, after):
     await hosts.constrain("app", before)
-    assert "cannot be recovered: no other node" in (await hosts.plan())["refusals"][0]
+    refusal = (await hosts.plan())["refusals"][0]
+    assert "cannot be recovered: no other node" in refusal and "replace_node.yml -e swarm_node=host1" in refusal
     await hosts.run(successors=NEW)
     assert hosts.constraints("app") == [after] and owners(hosts)["db"] == ("host3", 2)
 
@@ -245,3 +248,17 @@ def test_only_projects_whose_present_images_are_gone_need_a_deployment():
         {"State": "exposed", "Services": ["blog_web"]},
     ]
     assert recovery_plan.projects_of(recovery_plan.without_images(images, services)) == ["shop"]
+
+
+async def test_a_report_without_a_quorum_knows_what_the_survivors_lack(hosts):
+    def at_risk():
+        view = hosts.bench.store.view()
+        return quorum.at_risk(view, view.get(Volume, "db"), {LOST})
+
+    assert (at_risk().constraints, at_risk().last_time) == ([], "")
+    await hosts.constrain("app", "node.labels.disk==ssd")
+    last = replace(hosts.bench.state().last, hostname="host1")
+    await hosts.bench.change(BackupState, "db", last=last, snapshots=[last])
+    found = at_risk()
+    assert (found.constraints, found.backup) == (["node.labels.disk==ssd"], "")
+    assert (found.last_time, found.last_hosts) == (last.time, ["host1"])

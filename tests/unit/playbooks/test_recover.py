@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from tests.unit.collection.test_quorum_plan import host, manager
+from msgspec.structs import replace
+
+from tests.unit.collection.test_quorum_plan import PINNED, host, manager
 from tests.unit.playbooks.conftest import Fleet
 
 RECOVER = "playbooks/recover.yml"
@@ -16,11 +18,14 @@ def changes(fleet: Fleet) -> list[tuple[str, str]]:
 def test_the_newest_survivor_acts_although_the_first_host_is_dead(fleet: Fleet) -> None:
     fleet.add("h3", member=True, dead=True)
     fleet.add("h1", member=True, report=manager(1, address="h1:2377"))
-    fleet.add("h2", member=True, report=manager(2, address="h2:2377", index=51))
+    fleet.add(
+        "h2", member=True, report=manager(2, address="h2:2377", index=51, volumes=[replace(PINNED, node_id="n4")])
+    )
     done = fleet.play(RECOVER)
     assert done.code == 0 and "Remove h3 from the inventory" in done.text, done.text
     assert changes(fleet) == [("h1", "following"), ("h2", "finished"), ("h2", "following"), ("h2", "restored")]
-    assert fleet.calls("swarm_recovery")[-1]["arguments"]["nodes"] == ["n3", "n4", "n5", "n6"]
+    assert fleet.calls("swarm_recovery")[-1]["arguments"]["nodes"] == ["n3", "n5", "n6"]
+    assert "swarm_node=h4" in done.text
 
 
 def test_a_quorum_or_a_limit_stops_it(fleet: Fleet) -> None:

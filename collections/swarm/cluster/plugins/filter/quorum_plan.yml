@@ -33,4 +33,5 @@ RETURN:
         C(from_backup).
       - C(host) is the manager that acts. C(lost) has the ids of the lost nodes, and C(lost_hosts) their names in the
         inventory. C(volumes) has their volumes with the newest known backups. C(lines) is the plan as text.
+      - C(kept) has the lost nodes that stay because no survivor can take their volumes, with advice for each, by id.
     type: dict

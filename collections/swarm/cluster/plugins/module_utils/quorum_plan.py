@@ -10,7 +10,7 @@ newer log or of a manager that cannot be compared stops the plan, because a forc
 from __future__ import annotations
 
 import datetime
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.recovery_plan import PAGE, age_text, backup_text
@@ -34,7 +34,7 @@ def plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed
     """`addresses` has each host of the inventory, and `reports` those that answer. filter/quorum_plan.yml describes the
     result. With `agreed`, the result may lose no more than that plan."""
     empty: Json = {"action": "", "host": "", "lost": [], "lost_hosts": [], "volumes": [], "lines": [], "refusals": []}
-    empty |= {"worker": "", "from_backup": False}
+    empty |= {"worker": "", "from_backup": False, "kept": {}}
     try:
         found = {**empty, **Survey(reports, addresses).plan()}
         if agreed:
@@ -167,7 +167,9 @@ class Survey:
     def _forcing(self, host: str) -> Json:
         best = self.managers[host]
         lost = [node for node in best["Nodes"] if node["ID"] not in self.alive]
-        hostnames = {node["ID"]: node["Hostname"] for node in lost}
+        kept = _kept(lost, best.get("Volumes", ()))
+        removed = [node for node in lost if node["ID"] not in kept]
+        hostnames = {node["ID"]: node["Hostname"] for node in removed}
         volumes = [_volume(it, hostnames, best["Now"]) for it in best.get("Volumes", ()) if it["NodeID"] in hostnames]
         staying = [node for node in best["Nodes"] if node["ID"] in self.alive and node["ID"] != best["NodeID"]]
         term, index = _position(best)
@@ -182,8 +184,13 @@ class Survey:
                 "Services go back to that time."
             ]
         lines += [f"These nodes stay, and managers among them join again: {_names(staying)}."] if staying else []
-        lines += [f"Node {node['Hostname']} ({node['Addr']}) is lost, and is removed." for node in lost]
-        lines += map(_volume_line, volumes)
+        lines += [f"Node {node['Hostname']} ({node['Addr']}) is lost, and is removed." for node in removed]
+        lines += [*map(_volume_line, volumes), *kept.values()]
+        lines += [
+            _last_backup_line(it)
+            for it in best.get("Volumes", ())
+            if it.get("LastTime") and it["NodeID"] not in self.alive
+        ]
         lines += self._warnings(lost, best["Nodes"])
         lines.append(
             "Changes that only the lost managers have, and all writes after each backup, are lost. The lost hosts must "
@@ -194,8 +201,9 @@ class Survey:
             "host": host,
             "position": [term, index],
             "from_backup": bool(best.get("FromBackup")),
-            "lost": list(hostnames),
-            "lost_hosts": self._hosts_of(lost, best["Nodes"]),
+            "lost": [node["ID"] for node in lost],
+            "kept": kept,
+            "lost_hosts": self._hosts_of(removed, best["Nodes"]),
             "volumes": volumes,
             "lines": lines,
         }
@@ -206,12 +214,17 @@ class Survey:
         lost = [node for node in recovery["Lost"] if node["ID"] not in self.alive] if recovery else []
         present = {node["ID"] for node in nodes}
         if recovery and not recovery["Finished"]:
+            kept = _kept([node for node in lost if node["ID"] in present], self.managers[host].get("Volumes", ()))
             return {
                 "action": RESUME,
                 "host": host,
                 "lost": [node["ID"] for node in lost if node["ID"] in present],
-                "lost_hosts": self._hosts_of(lost, nodes),
-                "lines": [f"The recovery of {recovery['At'][:19]}Z is not finished. {host} has a quorum."],
+                "kept": kept,
+                "lost_hosts": self._hosts_of([node for node in lost if node["ID"] not in kept], nodes),
+                "lines": [
+                    f"The recovery of {recovery['At'][:19]}Z is not finished. {host} has a quorum.",
+                    *kept.values(),
+                ],
             }
         if hosts := self._hosts_of([node for node in lost if node["ID"] not in present], nodes):
             line = (
@@ -264,6 +277,28 @@ class Survey:
         return [f"Warning: {text}" for text in found]
 
 
+def _kept(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str]:
+    """The lost nodes with a volume that no survivor can take, and what to do about each, by id. They stay in the
+    cluster, because only then can a new server get their labels and their place in constraints."""
+    found = {}
+    for node in lost:
+        own, name = [it for it in volumes if it["NodeID"] == node["ID"]], node["Hostname"]
+        if constraints := sorted({text for it in own for text in it.get("Constraints", ())}):
+            found[node["ID"]] = (
+                f"Node {name} stays, and its volumes WAIT ({', '.join(sorted(it['Name'] for it in own))}): no survivor "
+                f"meets {' and '.join(constraints)}. Give it a new server with playbooks/replace_node.yml -e "
+                f"swarm_node={name}, or change the constraints and run `swarmctl volume recover {name}`."
+            )
+    return found
+
+
+def _last_backup_line(told: Json) -> str:
+    return (
+        f"Warning: the survivors know volume {told['Name']}'s last backup, of {told['LastTime'][:19]}Z, only on "
+        f"{', '.join(told['LastHosts'])}. To get it, start one of these hosts first."
+    )
+
+
 def _volume(told: Json, hostnames: Mapping[str, str], now: float) -> Json:
     """In the format of recovery_plan.volume_entry, so that no older backup is taken than the user has seen."""
     problem = "the survivors know of no backup within reach" if not told["Backup"] else ""
@@ -274,13 +309,15 @@ def _volume(told: Json, hostnames: Mapping[str, str], now: float) -> Json:
         "time": told["Time"],
         "order": [told["Generation"], told["Number"], told["Time"]],
         "age": _seconds_since(told["Time"], now) if told["Time"] else 0,
+        "lacks_last": bool(told.get("LastTime")),
         "problem": "its backup is a dump, which only you can load" if told["Dump"] else problem,
     }
 
 
 def _volume_line(volume: Json) -> str:
     if not volume["problem"]:
-        return f"Volume {volume['name']} of {volume['lost']} is recovered from {backup_text(volume)}, or a newer one."
+        hope = "" if volume["lacks_last"] else ", or a newer one"
+        return f"Volume {volume['name']} of {volume['lost']} is recovered from {backup_text(volume)}{hope}."
     return (
         f"Volume {volume['name']} of {volume['lost']} may NOT be recovered: {volume['problem']}. If so, the lost nodes "
         "stay and the volumes wait, unless you add -e swarm_abandon_volumes=true."

@@ -150,6 +150,8 @@ class Recovery:
         """The volumes go to the successor, unless one of them gets newer data elsewhere, or can run only there."""
         successor = self._successor(lost)
         is_due = lost["id"] in self._successors and (successor is None or self._lacks_handover(lost, successor))
+        if lost["id"] not in self._successors:
+            return [recovery_plan.with_way_out(volume) for volume in self._listed(lost, "", is_due)]
         if successor is None:
             return self._listed(lost, "", is_due)
         self._refuse_own_data(lost, successor)

@@ -151,6 +151,14 @@ def volume_entry(found: Json, lost: Json, now: float, awaits_successor: bool) ->
     }
 
 
+def with_way_out(entry: Json) -> Json:
+    """Add advice for a volume that has a backup, but no host to go to."""
+    if not entry["problem"] or not entry["backup"] or entry["node_id"]:
+        return entry
+    advice = f"for a new server with the old one's labels, use playbooks/replace_node.yml -e swarm_node={entry['lost']}"
+    return {**entry, "problem": f"{entry['problem']}; {advice}"}
+
+
 def is_worse(entry: Json, other: Json) -> bool:
     """Whether the first plan for a volume gives it older data than the second, or none."""
     return not other["problem"] and bool(entry["problem"] or list(entry["order"]) < list(other["order"]))

@@ -44,8 +44,8 @@ CREATE_SECONDS = 180.0
 
 ADVICE = {
     "wrong password": (
-        "another cluster or an earlier volume of this name created it, or the password has changed; "
-        "move that folder away on the server, or add the present password with restic key add"
+        "if the password has changed, go back to the former one, or add the new one to all copies with restic key add; "
+        "move that folder away only if another cluster or an earlier volume of this name created it"
     ),
     "Host key verification failed": "the keys file must hold the server's lines from ssh-keyscan",
     WRONG_KEYS: "the server does not accept the keys; give new ones to swarmctl offsite set",

@@ -41,7 +41,8 @@ def recover(agent: Agent, console: Console, lost: str, node: str, empty: bool, y
     for entry in plan:
         console.print(f"{entry['Volume']}: {_intent(entry)}", soft_wrap=True)
         for warning in (*entry.get("Warnings", ()), *entry.get("MissingImages", ())):
-            console.print(f"  Warning: {warning}", soft_wrap=True)
+            if warning not in entry["Problem"]:
+                console.print(f"  Warning: {warning}", soft_wrap=True)
     possible = [entry for entry in plan if not entry.get("Problem")]
     if possible:
         console.print(f"All later changes are lost. {lost} must be switched off: if it is only cut off, its tasks run.")

@@ -238,6 +238,10 @@ class BackupState(Stored, frozen=True):
     former: list[FormerRepository] = []  # from level 5 on, like the next two
     search: BackupSearch | None = None
     restored_from: str = ""  # the job of the backup that last replaced the volume's data; retention spares it
+    # See manager/backups/passwords.py. From level 5 on.
+    password_is_new: bool = False  # no job has begun to test it
+    password_refused: bool = False
+    former_password: str = ""  # the secret that opened the repository before
     # For a repository in the cluster.
     identity: str = ""  # see RepositoryCopy; the first job reports it
     copies: list[RepositoryCopy] = []  # as the nodes last reported them

@@ -23,7 +23,7 @@ from swarm_agent.model.backup_messages import BackupReport, JobProgress, PartRes
 from swarm_agent.model.backups import Snapshot
 from swarm_agent.model.deployments import KEPT
 from swarm_agent.model.levels import LevelReport
-from swarm_agent.model.objects import Node, NodeStatus, Service
+from swarm_agent.model.objects import Node, NodeStatus, Secret, Service
 from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
 from tests.unit.collection.test_history import shop  # noqa: F401
@@ -113,6 +113,20 @@ async def test_a_backup_comes_before_each_migration_of_data_and_the_history_lead
     advice = await shop("rollback 1 --dry-run")
     assert "`swarm volume restore shop_a 01010101`" in advice and "02020202" not in advice
     assert "`swarm volume dump shop_a 02020202`" in (await shop("rollback --yes")).splitlines()[-1]
+
+
+async def test_a_former_backup_password_outlasts_deployments_and_down(shop, host):
+    def secrets():
+        return sorted(it.spec.name for it in shop.door.store.view().all(Secret))
+
+    await deploy(shop, 1)
+    (shop.folder / "key").write_text("a colleague's file")
+    assert "restic key add" in await shop("deploy")
+    await shop("deploy")
+    assert secrets() == ["shop_key_v1", "shop_key_v2"]
+    assert "swarm.backup.password to shop_key_v1" in await shop("rollback 1 --dry-run")
+    await shop("down")
+    assert secrets() == ["shop_key_v1", "shop_key_v2"]
 
 
 def test_volumes_that_were_saved_together_are_restored_while_their_service_is_stopped():

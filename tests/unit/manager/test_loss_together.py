@@ -90,6 +90,23 @@ def test_a_backup_does_not_count_as_good_after_a_failed_proof():
     assert lose([A, B, C], *copied, of_state)[1]["state"].startswith("bad")
 
 
+def test_a_backup_does_not_count_if_the_password_does_not_open_it():
+    saved = backups("data-id", offsite=True)
+    copied = *DATABASE, Offsite(id=OFFSITE, repository=BUCKET), backups(STATE, offsite=True)
+    far = replace(saved.offsite, error="restic snapshots failed: wrong password or no key found")
+    for state in (replace(saved, password_refused=True), replace(saved, offsite=far)):
+        found = lose([A, B, C], *copied, state)[1]["volume"]
+        assert found.startswith("bad") and "password does not open it" in found
+
+
+def test_a_volume_that_the_labels_leave_out_gets_that_remedy():
+    service, *tasks = kit.running("db", "a", volume="data")
+    labels = service.spec.labels | {"swarm.backup.repository": CLUSTER, "swarm.backup.volumes": "/other"}
+    objects = kit.volume("data", A), replace(service, spec=replace(service.spec, labels=labels)), *tasks
+    [loss] = predict_together([A, B, C, *objects], {}, kit.NOW, [A]).hosts
+    assert "to the label swarm.backup.volumes of db" in loss.findings[0].remedy
+
+
 def test_only_a_cluster_with_data_at_risk_hears_of_the_offsite_copy():
     assert not report(*kit.running("web", "a")).no_offsite_copy
     assert report(*DATABASE).no_offsite_copy

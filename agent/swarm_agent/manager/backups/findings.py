@@ -14,7 +14,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import offsite, places
+from . import offsite, passwords, places
 
 
 def current(view: Reader, state: BackupState, volume: Volume) -> BackupSearch | None:
@@ -99,7 +99,8 @@ def doubt(state: BackupState, volume: Volume, search: BackupSearch) -> str:
     is_enough = found is not None and not found.repository and not is_older_than_last(state, found)
     if not failures or is_enough:
         return ""
-    way = "repair it and try again"
+    is_locked = any(passwords.WRONG in it for it in failures)
+    way = f"{passwords.way_back(state) if is_locked else 'repair it'} and try again"
     if found is not None:
         way += f", or restore the backup {how_to_restore(volume, found)}"
     return f"{'; '.join(failures)}. That may hide the newest backup: {way}; see {DISASTERS_PAGE}"

@@ -11,7 +11,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import keepers, places
+from . import keepers, passwords, places
 from .cluster_state import subject
 
 GRACE = 3600 * SECOND
@@ -29,7 +29,10 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
     # A retry does not hide that the backup is overdue.
     overdue = owed is not None and now > owed + (GRACE_WHILE_RUNNING if running and not state.failure else GRACE)
     uncopied = keepers.problem(state)
-    if state.failure is not None:
+    volume = subject(view, volume_id)
+    if refused := passwords.problem(state, volume.name if volume else volume_id):
+        word, problem = "failed", refused
+    elif state.failure is not None:
         word, problem = "failed", f"the last backup failed: {state.failure.error}"
     elif overdue:
         word, problem = "overdue", f"the backup that was due at {rfc3339(owed or 0)[:16]}Z is missing"
@@ -46,7 +49,7 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
         schedule=state.plan.schedule,
         next_at=rfc3339(coming) if coming is not None else "",
         problem=problem,
-        warning=_warning(view, state, volume) if (volume := subject(view, volume_id)) else "",
+        warning=_warning(view, state, volume) if volume else "",
     )
 
 

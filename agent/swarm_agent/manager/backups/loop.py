@@ -24,7 +24,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, jobs, keepers, offsite, offsite_steps, places, search, steps
+from . import cluster_state, jobs, keepers, offsite, offsite_steps, passwords, places, search, steps
 from .cluster_state import subject
 
 log = logging.getLogger(__name__)
@@ -62,6 +62,8 @@ class BackupLoop(SingleLoop):
             if known is not None and search.is_running(known):
                 with contextlib.suppress(jobs.HasJob):
                     await self._store.update(partial(search.proceed, volume=volume, rng=self._rng))
+            elif known is not None and passwords.needs_test(self._store.view(), known, volume):
+                await self._store.update(partial(passwords.start_test, volume=volume, rng=self._rng))
             elif known is not None and use is not None and steps.is_due(known, now):
                 await self._start(volume.id, use)
             elif known is not None and keepers.needs_copy(self._store.view(), known, volume, now):
@@ -81,6 +83,8 @@ class BackupLoop(SingleLoop):
             return tx.create(state)
         if state.plan.repository != known.plan.repository and levels.current(tx) >= V0_7 and volume_id != STATE:
             state = places.after_change(known, state)
+        if state.plan != known.plan and levels.current(tx) >= V0_7 and volume_id != STATE:
+            state = passwords.after_change(known, state)
         progress = self._progress(state.job)
         state = steps.follow(
             tx, state, volume, None if self._is_early(state, volume, progress) else progress, self._rng

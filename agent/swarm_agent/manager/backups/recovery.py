@@ -8,7 +8,7 @@ from swarm_agent.manager.control.lookup import candidates, find_node
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes import listing, records, targets
 from swarm_agent.model.backup_api import Recovery
-from swarm_agent.model.backup_labels import REPOSITORY
+from swarm_agent.model.backup_labels import REPOSITORY, VOLUMES
 from swarm_agent.model.backups import CLUSTER, BackupState, Snapshot
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Node
@@ -161,6 +161,8 @@ def _lack(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
     if snapshot is not None and not snapshot.dump:
         return ""
     if (state := view.get(BackupState, volume.id)) is None:
+        if any(VOLUMES in it.spec.labels for it in records.services_of(view, volume.name)):
+            return f"it has no backup, because the label {VOLUMES} leaves it out"
         return f"it has no backup, because the cluster knows of no label {REPOSITORY} for it"
     if snapshot is None:
         search = findings.current(view, state, volume)

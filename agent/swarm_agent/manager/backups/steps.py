@@ -32,7 +32,7 @@ from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import cluster_state, findings, jobs, offsite, places, restores, search
+from . import cluster_state, findings, jobs, offsite, passwords, places, restores, search
 from .health import due_after
 
 DOWN_FOR = 60.0
@@ -130,6 +130,8 @@ def _finished(
     error = printable(result.error)
     if job.action is JobAction.COPY:
         return jobs.ended(state, tx.now, error or printable(result.copy_error))
+    if levels.current(tx) >= V0_7 and state.id != STATE and not search.is_asking(state, job):
+        state = passwords.after_job(state, job, error)
     listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _checked(tx, it))]
     if result.snapshots is not None and not error:
         state = search.answered(state, volume, job, listed, replace(result, copy_error=printable(result.copy_error)))

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from swarm_agent.manager.backups import offsite, offsite_health
+from swarm_agent.manager.backups import offsite, offsite_health, passwords
 from swarm_agent.manager.orchestrator.slots import is_replicated_by_slots
 from swarm_agent.manager.predicates import is_live, mode_of
 from swarm_agent.manager.scheduler.mobility import host_folders
 from swarm_agent.manager.volumes.records import by_name, found_on, hostname, names_of
+from swarm_agent.model.backup_labels import VOLUMES
 from swarm_agent.model.backups import STATE, BackupState, Snapshot
 from swarm_agent.model.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Service, Task
@@ -88,7 +89,11 @@ def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossF
     if backup is not None:
         text = f"volume {name} {_backup_text(run, backup, is_dump=backup.dump)}"
         cost = f"the last changes of volume {name}"
-        if doubt:
+        if (state := run.before.get(BackupState, volume.id)) and passwords.is_unreadable(state, backup):
+            doubt = "the volume's password does not open it"
+            text, cost = f"{text}, but {doubt}", f"all data of volume {name}"
+            remedy = passwords.problem(state, name) or "see `swarm offsite status`"
+        elif doubt:
             text, remedy, cost = f"{text}, but {doubt}", _prove_again(name), f"perhaps all data of volume {name}"
         elif not commands(run):
             remedy = "without the cluster's state, only restic reads it; keep its password elsewhere"
@@ -99,7 +104,10 @@ def of_volume(run: Rehearsal, volume: Volume, users: Sequence[Service]) -> LossF
     else:
         where = "off the site" if run.leaves_no_host else "on another host"
         text, cost = f"volume {name} has no backup {where}", f"all data of volume {name}"
-        if not run.before.get(BackupState, volume.id):
+        choosy = next((it.spec.name for it in users if VOLUMES in it.spec.labels), "")
+        if not run.before.get(BackupState, volume.id) and choosy:
+            remedy = f"add its path in the container to the label {VOLUMES} of {choosy}"
+        elif not run.before.get(BackupState, volume.id):
             remedy = "give its service backups, such as with swarm.backup.repository=cluster"
         elif len(run.nodes) > 1 or run.leaves_no_host:
             remedy = _offsite_remedy(run, volume.id)

@@ -41,6 +41,6 @@ def password_warnings(name, current, wanted):
     old, new = ((read(spec, "Labels") or {}).get(BACKUP_PASSWORD) for spec in (current, wanted))
     warning = (
         f"service {name} gets another backup password, which opens its existing backups only after "
-        f"`restic key add`. Keep the old password."
+        f"`restic key add`. Keep the old password. `swarm status` shows a problem if the new one does not open them."
     )
     return [warning] if old and new and old != new else []

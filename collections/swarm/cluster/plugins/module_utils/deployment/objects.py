@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import base64
+import re
+from collections.abc import Iterable
 
 from ansible_collections.swarm.cluster.plugins.module_utils import blobs, networks
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
@@ -18,6 +20,7 @@ from .state import State, mounts_in
 
 Names = dict[str, dict[str, str]]
 """For "secrets" and "configs": the name in the cluster of each key in the file."""
+_VERSION = re.compile(r"_v\d+$")
 _UNSET = {"internal": False, "attachable": False, "ipv6": False, "driver_options": {}}
 
 
@@ -150,6 +153,12 @@ def _review_env_files(desired: Desired, state: State, plan: Plan) -> None:
             plan.refusals.append(f"{text}, and the service would lose {lost}. Fill it, or deploy with {ALLOW_EMPTY}.")
 
 
+def is_backup_password(secret: str, services: Iterable[Json]) -> bool:
+    """Whether it is a version of a service's backup password. A former one may be all that opens the backups."""
+    used = {_VERSION.sub("", labels_of(it).get(blobs.BACKUP_PASSWORD, "")) for it in services}
+    return _VERSION.sub("", secret) in used
+
+
 def plan_removals(desired: Desired, state: State, names: Names, options: Options, plan: Plan) -> None:
     """Add the old versions of secrets and configs, and with `prune` the networks, that no service will use."""
     gone = {it.name for it in plan.changes if isinstance(it, Remove)} | {it.name for it in plan.services.values()}
@@ -161,6 +170,8 @@ def plan_removals(desired: Desired, state: State, names: Names, options: Options
         for name in (name for name, item in items.items() if state.is_own(item) and name not in wanted[kind]):
             item = items[name]
             users = networks.users_of(item["Id"], future) if kind == "network" else blobs.users_of(kind, item, future)
+            if kind == "secret" and not desired.stack_file and desired.services and is_backup_password(name, future):
+                continue
             if not users or not desired.services:  # the removal of a stack fails if something must stay
                 plan.changes.append(Remove(kind, name, item))
             elif desired.stack_file:

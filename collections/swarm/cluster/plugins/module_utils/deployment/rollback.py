@@ -98,6 +98,12 @@ def _restored(kept: Json, state: State, plan: Plan) -> Json:
     _take_over(spec, current or {}, _FORCED)
     spec["Labels"] = _mixed(spec, current or {}, (LOGIN_LABEL,))
     if current and _stays_with_data(spec, current, plan):
+        old, present = (labels_of(it).get(blobs.BACKUP_PASSWORD) for it in (spec, current))
+        if old and present and old != present:
+            plan.warnings.append(
+                f"service {spec['Name']} keeps the backup password in {present}. If that does not open its backups, "
+                f"set the label {blobs.BACKUP_PASSWORD} to {old}, and deploy before you restore one."
+            )
         spec["Labels"] = _mixed(spec, current, (volumes.LABEL, "swarm.backup."))
     for name in sorted(set(kept["Volumes"]) - {it["Name"] for it in state.volumes}):
         plan.refusals.append(f"service {spec['Name']} would start without its data, because volume {name} is gone")

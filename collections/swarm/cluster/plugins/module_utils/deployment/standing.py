@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS
 from . import folder_reading, progress
 from .changes import DeclareService, Plan, Remove
 from .desired import RUN_OF, RUN_STACK, STARTED, Json
+from .objects import is_backup_password
 from .reading import read_stack, with_departed
 from .state import State, of_stack
 
@@ -104,12 +105,13 @@ def plan_down(state: State, named: list[Json]) -> Plan:
                 else blobs.users_of(kind, item, others)
             ):
                 plan.notes.append(f"The {kind} {name} stays for {', '.join(users)}.")
-            elif kind == "secret" and name in _of_backups([*chosen.values(), *state.departed.values()]):
+            elif kind == "secret" and _opens_backups(name, [*chosen.values(), *state.departed.values()]):
                 plan.notes.append(f"The secret {name} stays, because it opens backups.")
             else:
                 plan.changes.append(Remove(kind, name, item))
     return plan
 
 
-def _of_backups(services: Iterable[Json]) -> set[str]:
-    return {labels_of(it).get(label) for it in services for label in (blobs.BACKUP_PASSWORD, "swarm.backup.keys")}
+def _opens_backups(secret: str, services: list[Json]) -> bool:
+    is_keys = any(labels_of(it).get("swarm.backup.keys") == secret for it in services)
+    return is_keys or is_backup_password(secret, services)

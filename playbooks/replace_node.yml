@@ -68,6 +68,15 @@
           Give {{ replace_name }} the same group in the inventory, and the same value of swarm_router.
         quiet: true
 
+    - name: Name the new host
+      ansible.builtin.debug:
+        msg: >-
+          The new host is {{ replace_name }}. It gets the labels and volumes of {{ swarm_named_node }}, and its place in
+          constraints.{{ ' It is ALREADY a member of the cluster.' if replace_name in replace_members else '' }}
+      when: replace_agreed is not defined
+      vars:
+        replace_members: "{{ node_all.nodes | rejectattr('ID', 'in', replace_lost) | map(attribute='Summary.hostname') | list }}"
+
     - name: Log in to the new host
       ansible.builtin.raw: "true"
       delegate_to: "{{ replace_name }}"

@@ -60,7 +60,7 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
         _check_fingerprint(new, key, options.host_key)
         if not key:
             _log_in(operation, new, old, servers, draft)
-        _ask(operation, node, new, key, plan, options)
+        _ask(operation, node, new, key, plan, options, is_listed=new != old and not draft)
 
         clusters.write(marker, "\n".join({*_noted(marker), *was["lost"]}))
         if key:
@@ -156,7 +156,14 @@ def _log_in(operation: Operation, new: Server, old: Server | None, servers: list
 
 
 def _ask(
-    operation: Operation, node: str, new: Server, key: NewKey | None, plan: Result, options: argparse.Namespace
+    operation: Operation,
+    node: str,
+    new: Server,
+    key: NewKey | None,
+    plan: Result,
+    options: argparse.Namespace,
+    *,
+    is_listed: bool,
 ) -> None:
     """Show the plan, and get the one consent. --yes does not cover a changed host key."""
     output = operation.output
@@ -164,7 +171,13 @@ def _ask(
     if key:
         output.line(f"  The ssh host key of {new} HAS CHANGED to {key.fingerprint}, which will be trusted.")
         output.line(f"    Compare it with what this prints on the server's console: {key.check}")
-    output.line(f"  {new} joins as a {new.group.removesuffix('s')}, with the router setting and the labels of {node}.")
+    if is_listed:
+        output.line(
+            f"  The new host is {new.name} ({new}), which the inventory ALREADY has. It gets the labels of {node}."
+        )
+    else:
+        role = new.group.removesuffix("s")
+        output.line(f"  {new} joins as a {role}, with the router setting and the labels of {node}.")
     show_plan(plan, output)
     if key and options.yes and not options.host_key:
         raise ClientError(

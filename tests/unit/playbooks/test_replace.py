@@ -35,6 +35,7 @@ def test_check_mode_only_plans(fleet: Fleet) -> None:
     done = fleet.play(*REPLACE, "--check")
     assert done.code == 0, done.text
     [call] = fleet.calls("swarm_recovery")
+    assert "The new host is node2." in done.text and "ALREADY a member" in done.text
     assert call["arguments"]["successors"] == {"id-former": "id-node2"} and "agreed" not in call["arguments"]
 
 

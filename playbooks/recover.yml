@@ -150,6 +150,13 @@
       ansible.builtin.include_tasks: tasks/show_cluster.yml
       when: not (ansible_check_mode or quorum_only_plans)
 
+    - name: Say that one manager is left
+      ansible.builtin.debug:
+        msg: One manager is left. Add two to the inventory, and run playbooks/add_nodes.yml.
+      when:
+        - not (ansible_check_mode or quorum_only_plans or quorum_agreed is defined)
+        - shown_cluster.nodes | selectattr('role', 'eq', 'manager') | list | length == 1
+
     - name: Name the hosts to remove from the inventory
       ansible.builtin.debug:
         msg: Remove {{ quorum_plan.lost_hosts | join(', ') }} from the inventory.

@@ -70,6 +70,8 @@ def recover(
             show_nodes(report.nodes, output)
             show_done(fact(report, "recovery_done"), output)
             output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
+            if sum(it["role"] == "manager" for it in report.nodes) == 1:
+                output.warn(["one manager is left. If it is lost too, only a state backup can bring the cluster back"])
             plan["lost_hosts"] = _still_lost(plan, servers, report.nodes)
         _list_as_manager(operation, next(server for server in servers if server.name == plan["host"]))
         for name in plan["lost_hosts"]:

@@ -1,6 +1,7 @@
 """The recovery from lost nodes, against the real API, store and backup loop. The test plays the hosts."""
 
 import asyncio
+import base64
 import json
 from urllib.parse import parse_qsl
 
@@ -12,8 +13,9 @@ from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
+from swarm_agent.manager.control import levels
 from swarm_agent.model.backups import BackupState
-from swarm_agent.model.objects import Node, NodeStatus, Service
+from swarm_agent.model.objects import ManagerStatus, Node, NodeStatus, Service
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.volume_messages import DataOrigin, Found, VolumeReport
 from swarm_agent.model.volumes import HostVolumes, Volume, VolumeState
@@ -262,3 +264,16 @@ async def test_a_report_without_a_quorum_knows_what_the_survivors_lack(hosts):
     found = at_risk()
     assert (found.constraints, found.backup) == (["node.labels.disk==ssd"], "")
     assert (found.last_time, found.last_hosts) == (last.time, ["host1"])
+
+
+@pytest.mark.parametrize(("error", "said"), [("", "A new state backup"), ("disk full", "no new backup: disk full")])
+async def test_the_state_is_backed_up_without_the_lost_node(hosts, monkeypatch, error, said):
+    bench, finish = hosts.bench, hosts.bench.finish
+    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
+    await bench.change(Node, "host2", manager_status=ManagerStatus())
+    await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough").decode()})
+    await bench.plan_state(repository="/mnt/state")
+    bench.snapshots["_state"] = []
+    monkeypatch.setattr(bench, "finish", lambda host, **_: finish(host, error="" if hosts.has_lost_node() else error))
+    assert said in "\n".join((await hosts.run(successors=NEW))["lines"])
+    assert (bench.state("_state").last is None) == bool(error)

@@ -13,7 +13,7 @@ import contextlib
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from ansible_collections.swarm.cluster.plugins.module_utils import recovery_plan, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import recovery_plan, restore_plan, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary, service_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import ATTEMPTS, Access
@@ -25,7 +25,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.recovery_plan import
 PATIENCE = 90.0
 """Seconds for the managers to notice a loss, to find out who has the images, and for services without volumes."""
 POLL = 0.5  # seconds
+STATE_TIMEOUT = 300.0  # seconds for the state backup at the end
 _IMAGE_LEVEL = 4
+_STATE = "_state"
 
 
 class Recovery:
@@ -204,9 +206,9 @@ class Recovery:
 
     # --- changing ----------------------------------------------------------------------------------------------------
 
-    def _job(self, name: str, action: str, request: Json) -> None:
+    def _job(self, name: str, action: str, request: Json, timeout: float | None = None) -> None:
         """Run a job of a volume to its end. The job of an interrupted run may still be at work."""
-        path = f"{volumes.PATH}/{name}"
+        path, access = f"{volumes.PATH}/{name}", Access(self._client, False, timeout or self._timeout)
 
         def start() -> tuple[bool, str]:
             try:
@@ -225,8 +227,8 @@ class Recovery:
                 return True, f"the job's result is not known any more; see `swarmctl volume backups {name}`"
             return False, read(state, "Job.Step") or "it has started"
 
-        job = self._access.wait_until(start, f"volume {name} is still busy")
-        if failure := self._access.wait_until(ask, f"the job of volume {name} has not ended"):
+        job = access.wait_until(start, f"volume {name} is still busy")
+        if failure := access.wait_until(ask, f"the job of volume {name} has not ended"):
             raise ClientError(failure)
 
     def _restore(self, volume: Json) -> None:
@@ -333,6 +335,7 @@ class Recovery:
 
     def _conclude(self, plan: Json, restored: list[Json]) -> Json:
         """Wait for the tasks, and say what is left to do. An interrupted run may have restored other volumes."""
+        of_backups = self._renew_backups() if self.actions else []
         imageless = self._without_images()
         listed = volumes.managed_volumes(self._client)
         waiting = [volume for volume in listed if volume["State"] == "unavailable"]
@@ -362,8 +365,28 @@ class Recovery:
             "projects": recovery_plan.projects_of(imageless),
             "waiting": [volume["Name"] for volume in waiting],
             "services": sorted({*excused, *(it["name"] for it in short)}),
-            "lines": lines,
+            "lines": lines + of_backups,
         }
+
+    def _renew_backups(self) -> list[str]:
+        """Back up the state, whose last backup has the lost nodes, and say what is wrong off the site. A failure is
+        only reported. A restore of the cluster turns its backups on later."""
+        try:
+            if restore_plan.progress_in(labels_of(self._client.get("/swarm"))):
+                return []
+            self._client.get(f"{volumes.PATH}/{_STATE}/backups")
+        except ApiError:  # state backups are off, or the cluster is too old for them
+            return []
+        try:
+            self._job(_STATE, "backups", {}, min(STATE_TIMEOUT, self._timeout))
+            lines = ["A new state backup has the present nodes."]
+        except ClientError as error:
+            lines = [f"The state has no new backup: {error.reason}. Try again with `swarmctl state backup`."]
+        with contextlib.suppress(ApiError):
+            copies = self._client.get("/swarm-agent/v1/offsite")["Copies"]
+            if failing := [it["Volume"] for it in copies if it["State"] in ("failed", "late")]:
+                lines.append(f"The off-site copy of {', '.join(failing)} is not in step; run `swarmctl offsite sync`.")
+        return lines
 
     def _short_services(self, excused: set[str], seconds: float) -> list[Json]:
         """The services that lack tasks after this time. Those that end by themselves are left out."""

@@ -13,13 +13,14 @@ from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.backups import offsite as host_side
 from swarm_agent.backups import restic
-from swarm_agent.manager.backups import offsite, offsite_health
+from swarm_agent.manager.backups import jobs, offsite, offsite_health
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup_messages import Access, BackupReport, JobProgress, Part, PartResult
-from swarm_agent.model.backups import STATE, BackupPlan, Job, JobAction, Snapshot
+from swarm_agent.model.backups import STATE, BackupPlan, BackupState, Job, JobAction, Snapshot
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.offsite import PATH
 from swarm_agent.model.times import rfc3339
+from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.overview.volumes import VolumeRows
 from tests.support.s3 import KEYS, SECRET_KEY
 from tests.unit.api.kit import Manager
@@ -96,6 +97,24 @@ async def copied(hosts, bench):
     await hosts.work()
     assert (hosts.health().state, hosts.health(STATE).state) == ("ok", "ok")
     return hosts
+
+
+async def test_after_a_restore_of_an_older_backup_every_plan_takes_that_one(copied, bench):
+    await bench.wait(MINUTE)
+    await copied.back_up()
+    wanted, saved = bench.state().snapshots[-1], bench.state(STATE).last
+    await bench.restore(Snapshot=wanted.id, ReplaceGeneration=1)
+    await bench.finish()
+    await bench.change(Volume, "db", state=VolumeState.READY)
+    await copied.work()
+    assert offsite_health.newest(bench.store.view(), STATE).number > saved.number, "the state must know of the restore"
+    twins = [replace(it, id="f" + it.id[1:]) for it in bench.state().offsite.snapshots]
+    await bench.change(BackupState, "db", offsite=replace(bench.state().offsite, snapshots=twins))
+    of_restore = jobs.newest(replace(bench.state(), snapshots=twins))  # as in the plan of `swarm restore`
+    assert (of_restore.id, copied.health().last.id) == (twins[-1].id, twins[-1].id)
+    await bench.power("host1", "down")
+    entry, _ = await bench.call("GET", f"{V1}/recovery/host1")
+    assert (entry["Snapshot"]["Job"], entry["Snapshot"]["Generation"]) == (wanted.job, of_restore.generation)
 
 
 async def test_older_agents_are_named(bench):

@@ -203,11 +203,19 @@ def failed(state: BackupState, outcome: JobOutcome) -> BackupState:
     return replace(state, failure=outcome, failures=failures, retry_at=retry_at)
 
 
+def as_counted(state: BackupState, snapshot: Snapshot) -> Snapshot:
+    """The last backup, also its off-site copy, with the series and generation that a restore has given it."""
+    last = state.last
+    if last is None or (snapshot.job, snapshot.time) != (last.job, last.time):
+        return snapshot
+    return last if snapshot.id == last.id else replace(snapshot, series=last.series, generation=last.generation)
+
+
 def newest(state: BackupState, hostname: str = "") -> Snapshot | None:
     """The newest backup of the volume's present data; with `hostname`, of those that this host can read.
 
     A lost host may have finished one later, but that one has an older generation. A restored backup counts as one of
     the generation that it became."""
-    listed = [state.last if state.last is not None and it.id == state.last.id else it for it in state.snapshots]
+    listed = [as_counted(state, it) for it in state.snapshots]
     own = [it for it in listed if it.series == state.series and not (hostname and places.is_elsewhere(it, hostname))]
     return max(own, key=lambda it: (it.generation, it.order), default=None)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from swarm_agent.model import volume_labels
 from swarm_agent.model.backups import STATE, BackupState, JobAction, Snapshot
 from swarm_agent.model.objects import Service
@@ -10,7 +12,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import offsite, offsite_steps
+from . import jobs, offsite, offsite_steps
 from .cluster_state import subject
 from .health import GRACE, GRACE_WHILE_RUNNING
 from .offsite import copy_of
@@ -44,8 +46,8 @@ def newest(view: Reader, volume_id: str) -> Snapshot | None:
     state = view.get(BackupState, volume_id)
     if state is None or (volume_id != STATE and not _is_described(view, state)):
         return None
-    own = [it for it in offsite.snapshots(view, state) if it.series == state.series]
-    return max(own, key=lambda it: (it.generation, it.order), default=None)
+    found = jobs.newest(replace(state, snapshots=offsite.snapshots(view, state)))
+    return replace(found, offsite=True) if found is not None else None
 
 
 def _is_described(view: Reader, state: BackupState) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.backups import jobs, offsite
+from swarm_agent.manager.backups import findings, jobs, offsite
 from swarm_agent.manager.control import backup_plans
 from swarm_agent.manager.images import holdings
 from swarm_agent.manager.predicates import is_live
@@ -34,6 +34,7 @@ from swarm_agent.store.view import Reader
 
 from . import repository, repository_names
 from .errors import BackupError
+from .offsite import as_listed
 from .restic import Restic
 
 _AT_ONCE = 4  # repositories; restic takes about 60 MiB to open one
@@ -182,7 +183,7 @@ async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:
                 snapshots = await _snapshots(view, state, volume.name, place, keys)
         except (BackupError, ValueError) as error:
             return replace(found, problem=str(error))
-        newest = jobs.newest(replace(state, snapshots=snapshots))
+        newest = findings.newest(state, volume, [jobs.as_counted(state, it) for it in snapshots])  # as a recovery does
         return replace(found, snapshot=newest, problem="" if newest else "its repository has no backup of its data")
 
     owned = [it for it in view.all(Volume) if it.node_id and it.state is not VolumeState.REMOVING]
@@ -195,4 +196,6 @@ async def _snapshots(view: Reader, state: BackupState, name: str, place: str, ke
         given = replace(access, repository=f"{place}/{name}", keys=keys)
         access = given if _is_copy(view, place) else offsite.order(view, state, name).access
     with tempfile.TemporaryDirectory() as scratch, repository.opened(access, Path(scratch)) as opened:
-        return await Restic(opened).snapshots()
+        found = await Restic(opened).tagged()
+    copy = offsite.setting(view) if state.plan.repository == CLUSTER else None
+    return as_listed(found, copy.writers) if copy is not None else list(found)

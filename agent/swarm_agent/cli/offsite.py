@@ -204,7 +204,7 @@ def _name(copy: Json) -> str:
 def _show(console: Console, found: Json) -> None:
     """Raises CommandError if a copy has a problem."""
     console.print(f"Off-site copy in {found['Repository']}", soft_wrap=True)
-    table = plain_table("NAME", "STATE", "NEWEST BACKUP THERE")
+    table = plain_table("NAME", "STATE", "NEWEST KNOWN BACKUP" if found["Paused"] else "NEWEST BACKUP THERE")
     for copy in found["Copies"]:
         last = copy.get("Last")
         if copy["State"] != "uncovered":
@@ -218,7 +218,8 @@ def _show(console: Console, found: Json) -> None:
             advice = f"make one with: swarmctl volume backup {copy['Volume']}"
             console.print(f"Not covered yet: {_name(copy)} has no backup; {advice}", soft_wrap=True)
     if found["Paused"]:
-        console.print("It is paused, because this cluster was restored. If the former one is gone for good, run:")
+        console.print("The repository may have later backups than the restored state knows.")
+        console.print("The copy is paused after a restore. If the former cluster is gone for good, run:")
         console.print("  swarmctl offsite resume")
     if problems := [f"{_name(it)}: {it['Problem']}" for it in found["Copies"] if it.get("Problem")]:
         raise CommandError("\n".join(["the off-site copy is not in step", *problems]))

@@ -51,6 +51,11 @@ ADVICE = {
     WRONG_KEYS: "the server does not accept the keys; give new ones to swarmctl offsite set",
 }
 
+TAKEN_OVER = (
+    "another cluster wrote to the repository at {when}Z, as after a restore, so this one writes nothing; if this is "
+    "the cluster to keep, turn the off-site copy off in the other, and run swarmctl offsite resume here"
+)
+
 Tagged = Mapping[Snapshot, Mapping[str, str]]
 
 
@@ -65,6 +70,13 @@ def as_listed(found: Tagged, writers: Sequence[str]) -> list[Snapshot]:
 
 def foreign_at(found: Tagged, writer: str) -> str:
     return max((it.time for it, tags in found.items() if tags.get(WRITER, writer) != writer), default="")
+
+
+def taken_over_at(found: Tagged, order: OffsiteOrder) -> str:
+    """When a cluster that was restored from this one last wrote here; "" if none has since this one's claim. The
+    restored cluster knows all earlier writers, so only the former one stops."""
+    unknown = (it.time for it, tags in found.items() if tags.get(WRITER, order.writers[0]) not in order.writers)
+    return max((time for time in unknown if time > order.claimed_at), default="")
 
 
 def missing(local: Sequence[Snapshot], there: Sequence[Snapshot]) -> list[Snapshot]:
@@ -121,6 +133,8 @@ class OffsiteJob:
                 return self._gone(error)
             await self.restic.init()
             found = {}
+        if when := taken_over_at(found, self.order):
+            return self._result(found, TAKEN_OVER.format(when=when[:16]))
         try:
             async with room.guarded(self.work):
                 local, source = await self._send(found)

@@ -36,6 +36,7 @@ class OffsiteOrder(msgspec.Struct, frozen=True, kw_only=True):
     access: Access
     writers: list[str]
     check: bool = False  # make sure that no file is missing
+    claimed_at: str = ""
 
 
 class RepositoryGrant(msgspec.Struct, frozen=True, order=True):

@@ -177,6 +177,14 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     await site.copied()
     assert (numbers(bench), numbers(bench, STATE), site.problem()) == ([3, 1], [2, 1], "")
 
+    # The former cluster returns. It knows only itself as a writer.
+    setting = offsite.required(bench.store.view())
+    await bench.change(type(setting), setting.id, writers=setting.writers[:1], claimed_at="2001-01-01T00:00:00Z")
+    before = sorted((tmp_path / "far").rglob("*"))
+    with pytest.raises(CommandError, match="so this one writes nothing"):
+        await site.run("sync")
+    assert sorted((tmp_path / "far").rglob("*")) == before
+
 
 async def test_a_volume_that_the_state_does_not_know_is_named_and_can_be_restored(site, bench, server, tmp_path):
     await site.back_up("rows")

@@ -62,7 +62,7 @@ def order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:
         raise ValueError("the off-site copy is turned off")
     password = plans.access(view, state.plan, name).password
     access = Access(f"{found.repository}/{name}", password, found.secret.encode())
-    return OffsiteOrder(access=access, writers=found.writers)
+    return OffsiteOrder(access=access, writers=found.writers, claimed_at=found.claimed_at)
 
 
 def managers(view: Reader) -> list[Node]:

@@ -83,6 +83,7 @@ def _add_replace(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("address", nargs="?", metavar="SERVER", help=f"{_ADDRESS} (default: the old host's address)")
     parser.add_argument("--host-key", metavar="SHA256:...", help="accept a changed ssh host key with this fingerprint")
     parser.add_argument("--abandon-volumes", action="store_true", help="go on even if some data has no backup")
+    parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
 
 

@@ -52,7 +52,8 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
         report = operation.play("find_lost_node", **given)
         plan, was = fact(report, "recovery_plan"), fact(report, "replace_was")
         if was["is_back"] and fact(report, "target_node")["id"] in _noted(marker):
-            marker.unlink()
+            if not options.dry_run:
+                marker.unlink()
             raise ClientError(_HAS_RETURNED.format(node=node))
 
         new, draft = _choose(operation, servers, old, typed, was, name)
@@ -61,6 +62,8 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
         if not key:
             _log_in(operation, new, old, servers, draft)
         _ask(operation, node, new, key, plan, options, is_listed=new != old and not draft)
+        if options.dry_run:
+            return
 
         clusters.write(marker, "\n".join({*_noted(marker), *was["lost"]}))
         if key:
@@ -179,6 +182,8 @@ def _ask(
         role = new.group.removesuffix("s")
         output.line(f"  {new} joins as a {role}, with the router setting and the labels of {node}.")
     show_plan(plan, output)
+    if options.dry_run:
+        return
     if key and options.yes and not options.host_key:
         raise ClientError(
             "nothing was changed: --yes does not accept a changed host key. Compare the fingerprint above with the "

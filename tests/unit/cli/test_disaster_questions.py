@@ -99,3 +99,11 @@ def test_an_interrupted_replacement_ends_if_the_old_node_returns(keyboard, capsy
     monkeypatch.setattr(Operation, "play", lambda *arguments, **variables: SimpleNamespace(facts={"host1": facts}))
     assert main(words) == 1 and "host2 has come back" in capsys.readouterr().err
     assert not list(clusters.home().rglob("replacing-*"))
+
+
+@pytest.mark.parametrize("question", COMMANDS)
+def test_a_dry_run_shows_the_plan_and_does_not_ask(keyboard, capsys, question):
+    before = remembered()
+    assert main([*COMMANDS[question].split(), "--dry-run", "--cluster", "default"]) == 0
+    said = capsys.readouterr()
+    assert "Volume db gets a backup." in said.out and "[y/N]" not in said.err and remembered() == before

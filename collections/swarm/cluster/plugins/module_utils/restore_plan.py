@@ -141,7 +141,8 @@ def _variables(contents: Json) -> Json:
 
 def _host_lines(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
     for host in hosts:
-        former = " and ".join(node["Hostname"] for node in old if heirs[node["ID"]] is host)
+        names = [node["Hostname"] for node in old if heirs[node["ID"]] is host]
+        former = " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
         role = "manager" if host["manager"] else "worker"
         yield f"{host['hostname']} ({host['address']}) becomes a {role}{former and f' in the place of {former}'}."
 

@@ -28,6 +28,9 @@ from .pulse import Pulse
 from .report import Report, Result
 from .server import Server
 
+_FINAL = ("runs and is in the cluster", "has come back, so it is not replaced", "these servers are in a cluster")
+"""Refusals that name another command. A second run would not help."""
+
 
 def chosen(options: argparse.Namespace) -> Cluster:
     """Return the cluster that all other verbs would act on. Raises ClientError if that is not a remembered one."""
@@ -68,7 +71,9 @@ class Operation:
             if report.drained:
                 failure += f"\n{report.drained} stays drained until `swarm host activate {report.drained}`."
             places = [*(f"Inventory: {path}" for path in own), f"Ansible's output: {self._log.name}"]
-            raise ClientError("\n".join([failure, "Fix the cause, and run the same command again.", *places]))
+            is_final = any(words in failure for words in _FINAL)
+            advice = [] if is_final else ["Fix the cause, and run the same command again."]
+            raise ClientError("\n".join([failure, *advice, *places]))
         return report
 
     def _without_waiting(self) -> list[Path]:

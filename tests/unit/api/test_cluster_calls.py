@@ -479,7 +479,7 @@ async def test_without_quorum_calls_fail_with_swarms_message(swarm: Door) -> Non
     for method, path, body in (("GET", "/services", None), ("POST", "/services/create", web())):
         status, text = await message(swarm, method, path, body)
         assert status == 500
-        assert text.endswith("Make sure more than half of the managers are online.")
+        assert "Make sure more than half of the managers are online." in text and "`swarm recover`" in text
 
 
 async def test_a_follower_forwards_writes_to_the_leader_and_serves_reads(tmp_path: Any, engine: HttpEngine) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.model.routes import HEALTH_PATH
 from tests.support import failover
+from tests.support.clusterkit import nodes
 from tests.support.failover import RANK, floating, holders
 from tests.support.faults import WAIT, get
 from tests.support.playbooks import play
@@ -139,13 +140,23 @@ def problems(manager):
     return json.loads(manager.exec("swarmctl status --json").out)["Problems"] or []
 
 
+def leader_apart_from(lab, host):
+    """The leader, or None if `host` led. It then hands that over, by a restart of its agent."""
+    [name] = (node["Hostname"] for node in nodes(host) if node["ManagerStatus"] == "Leader")
+    if name != host.name:
+        return lab.host(name)
+    host.exec("systemctl restart swarm-agent", timeout=WAIT)
+    return None
+
+
 def health(host):
     return host.exec(f"curl -s -o /dev/null -w %{{http_code}} http://127.0.0.1{HEALTH_PATH}").out
 
 
 def test_a_router_that_loses_its_link_to_a_task_gives_way_and_updates_go_on(lab, user, holder, trust):
     """The holder and the only host of "shop" lose each other. Both reach the third host."""
-    far, third = (host for host in lab if host is not holder)
+    third = eventually(lambda: leader_apart_from(lab, holder), WAIT)  # a host that cannot reach the leader is down
+    [far] = (host for host in lab if host not in (holder, third))
     options = f"--no-resolve-image --constraint node.hostname=={far.name} -l swarm.http.host=shop.test"
     third.docker(f"service create --name shop {options} whoami", timeout=WAIT)
     try:

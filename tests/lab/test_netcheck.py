@@ -96,6 +96,7 @@ def test_a_cut_link_and_a_path_that_drops_large_packets_are_reported(lab: Lab) -
 def test_nat_is_reported_only_for_the_affected_direction(lab: Lab) -> None:
     first, _, third, *_ = lab
     other = translate(first, third)
-    text = told(*QUICK, well=False)
+    # The translated address is the host's own, so a host that may choose would take that one.
+    text = told(*QUICK, "-e", "swarm_cluster_address=eth0", well=False)
     assert f"host3 sees host1 as {other}, not as {first.address}" in text
     assert "sees host3 as" not in text and "host2 sees host1" not in text

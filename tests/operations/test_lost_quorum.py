@@ -87,6 +87,6 @@ def test_the_old_managers_return_and_form_no_second_cluster(notes: NotesCluster,
         eventually(lambda host=host: not host.exec("ss -Hltn sport = :443").out, 60)
     assert VOLUME in loss.cut_off.engine("volume", "ls", "--quiet").lines
 
-    notes.write()
+    notes.write(through=loss.survivor)
     notes.back_up()
     notes.check(loss.survivor.name)

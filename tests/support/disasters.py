@@ -117,9 +117,9 @@ class NotesCluster:
         self.run(f"swarm offsite set {repository} --keys-file s3.keys")
         return repository
 
-    def write(self, count: int = 3) -> None:
-        """Save new records through a running host."""
-        with contextlib.closing(Site(self.living(), self.root)) as site:
+    def write(self, count: int = 3, through: Host | None = None) -> None:
+        """Save new records, by default through the first running host."""
+        with contextlib.closing(Site(through or self.living(), self.root)) as site:
             for _ in range(count):
                 record = f"record {secrets.token_hex(4)}"
                 assert post(site, record) == (SAVED, "")

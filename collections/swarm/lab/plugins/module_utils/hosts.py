@@ -44,7 +44,7 @@ from .identity import (
 from .state import Home, Link, State
 
 SOCKETS = {"engine.sock": "run/docker.sock", "docker.sock": "run/swarm-agent/docker.sock"}
-_READY_SECONDS = 90
+_READY_SECONDS = 240
 # All hosts share one limit on inotify instances, 128 by default. A host with an engine uses about 10.
 _WATCHERS = Path("/proc/sys/fs/inotify/max_user_instances")
 _WATCHERS_PER_HOST = 16

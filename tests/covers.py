@@ -58,7 +58,10 @@ ROWS = (
     ("P/*", "sanity"),
     ("P/modules/* U/service* U/declare.py U/blob* P/plugin_utils/community_docker.py", "modules community_docker"),
     ("P/plugin_utils/compose/*", "compose_reference beside_compose"),
-    ("U/deployment/* U/stack* S/project/deploy.py", "deploy deploy_outcomes kept_folders upgrade_project"),
+    (
+        "U/deployment/* U/stack* S/project/deploy.py",
+        "deploy deploy_outcomes kept_folders upgrade_project upgrade_folders",
+    ),
     ("*restor* A/*/state* A/*offsite* U/recovery*", "lost_cluster"),
     ("*upload* P/plugin_utils/builder* U/deployment/build_host.py S/project/building.py", "builders"),
     ("S/project/* S/docker_cli.py S/short_names.py S/stacks.py A/cli/secret.py", "project_verbs"),

@@ -22,7 +22,12 @@ from tests.support.checked_out import commit_number
 
 NUMBERS = (1, 2, 3, 4, 5, 6, 7)
 LABS = 4  # side by side; each process of pytest makes its own
-ALONE = ("tests/lab/test_rolling_load.py", "tests/operations/test_upgrade_project.py", UPGRADES)
+ALONE = (
+    "tests/lab/test_rolling_load.py",
+    "tests/operations/test_upgrade_folders.py",
+    "tests/operations/test_upgrade_project.py",
+    UPGRADES,
+)
 """Overloaded hosts can lose requests, so the files that count them under load run alone."""
 
 OLDEST = ("tests/beside/", "tests/engines/", "tests/operations/test_engine_upgrade.py")

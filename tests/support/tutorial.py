@@ -14,7 +14,7 @@ def start_over(lab):
         if host.exec("systemctl is-active swarm-agent", check=False).code:
             continue
         host.docker("swarm leave --force", check=False, timeout=120)
-        host.engine("volume rm --force notes_data")
+        host.engine("volume rm --force notes_data notes.data notes.www")
         names = ("notes-*", "swarm-build/notes", "postgres:17", "python:3.13-alpine")
         if images := host.engine("images", "--quiet", *(f"--filter=reference={name}" for name in names)).lines:
             host.engine("rmi", "--force", *dict.fromkeys(images), check=False)

@@ -1,0 +1,99 @@
+"""The example `notes` on three managers of an earlier release, and their upgrade while clients write."""
+
+import shutil
+import time
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import yaml
+
+from swarm_agent.model import levels
+from tests.support import deploying, stand_ins
+from tests.support.checkouts import Checkout
+from tests.support.clusterkit import outside, with_agents
+from tests.support.playbooks import play
+from tests.support.records import SAVED, Site, Writers, post, violations
+from tests.support.tutorial import start_over
+from tests.support.upgrading import containers
+from tests.support.waiting import eventually
+
+
+@dataclass
+class Notes:
+    project: deploying.RemoteProject
+    inventory: Path
+    release: Checkout
+
+    def deploy_with_the_release(self):
+        sources = ":".join(str(self.release.folder / name) for name in ("controller", "collections", "agent"))
+        self.project.deploy(PYTHONPATH=sources, DOCKER_HOST=f"unix://{self.project.manager.socket()}")
+
+    @cached_property
+    def root(self):
+        return self.project.manager.exec("swarmctl route ca").out
+
+    def level(self):
+        asked = "curl -sf --unix-socket /run/swarm-agent/docker.sock http://agent/swarm-agent/v1/level"
+        return self.project.manager.exec(asked).json["Cluster"]
+
+    def write(self, text):
+        with closing(Site(self.project.manager, self.root)) as site:
+            return post(site, text)[0] == SAVED
+
+    def page(self):
+        with closing(Site(self.project.manager, self.root)) as site:
+            return site.ask("GET")[1].splitlines()
+
+    def records(self):
+        return [line.removeprefix("- ") for line in self.page()[1:]]
+
+    def certificate(self, host):
+        with closing(Site(host, self.root)) as site:
+            site.connect()
+            return site.sock.getpeercert(binary_form=True)
+
+
+def inventory(lab):
+    shared = yaml.safe_load(lab.home.inventory.read_text())["all"]["vars"]
+    # An agent has three heartbeats to restart. A busy machine needs more than the default.
+    shared |= {"swarm_router": True, "swarm_cluster_settings": {"heartbeat": "60s"}}
+    hosts = {host.name: {"ansible_host": host.address} for host in lab}
+    return {"all": {"vars": shared, "children": {"managers": {"hosts": hosts}}}}
+
+
+@contextmanager
+def installed(lab, commit, tmp_path_factory):
+    """Yield the release's own example, not yet deployed, and its cluster."""
+    release = Checkout.of(commit, tmp_path_factory.mktemp("release"))
+    home, first = tmp_path_factory.mktemp("home"), lab.host("host1")
+    (home / "hosts.yml").write_text(yaml.safe_dump(inventory(lab)))
+    folder = shutil.copytree(release.folder / "examples" / "notes", home / "notes")
+    project = deploying.RemoteProject(first, folder, deploying.laptop(lab, home, first))
+    project.write(".env", "DB_PASSWORD=one\nBACKUP_PASSWORD=two\n")
+    start_over(with_agents(lab))
+    try:
+        play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
+        release.play(home / "hosts.yml", "site.yml")
+        stand_ins.load(lab.home, first.name)
+        yield Notes(project, home / "hosts.yml", release)
+    finally:
+        start_over(lab)
+        play("site.yml", "--skip-tags", "cluster")
+        outside(lab)
+
+
+def upgrade_under_load(lab, notes):
+    """Upgrade to this checkout. No request may fail, and each container, certificate and record must stay."""
+    earlier = notes.records()
+    before = containers(lab), [notes.certificate(host) for host in lab]
+    with Writers(lab, notes.root) as writers:
+        Checkout().play(notes.inventory, "playbooks/upgrade.yml")
+        eventually(lambda: notes.level() == levels.CURRENT)
+        upgraded = time.time()
+        eventually(lambda: writers.saved_in_a_row(100, upgraded), 120)
+    records = notes.records()
+    assert records[: len(earlier)] == earlier
+    assert violations(writers.requests, [], records[len(earlier) :]) == {}
+    assert (containers(lab), [notes.certificate(host) for host in lab]) == before

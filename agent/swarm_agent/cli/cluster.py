@@ -230,6 +230,7 @@ def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto:
         for move in moves:
             table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
         console.print(table)
+        console.print("TO is a forecast: the scheduler may choose another node that fits as well")
     one = len(moves) == 1
     word = "would be moved" if dry_run else "is being moved" if one else "are being moved, one at a time per service"
     balanced = f"{service} is balanced" if service else "all services are balanced"

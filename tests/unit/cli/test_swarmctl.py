@@ -142,6 +142,7 @@ def test_rebalance_says_what_moves_and_what_does_not(agent, capsys):
     printed = capsys.readouterr().out
     assert POSTED == [("/swarm-agent/v1/rebalance", {"Service": "web", "DryRun": True})]
     assert "1 task would be moved" in printed and "host1 has 4, host2 has 0" in printed
+    assert "TO is a forecast" in printed
     assert "left alone: db: its tasks keep data" in printed
 
 

@@ -105,7 +105,8 @@ def _show_losses(session: Session, stack: str) -> None:
         return
     sentences = [f"{report['Summary']}."]
     may_explain = not session.manager.uses_key  # --lose is for administrators
-    if report["Severity"] != "ok" and may_explain:
+    is_same_as_all = len(report.get("Hosts", ())) == 1 and report.get("NoOffsiteCopy")  # as in the next sentence
+    if report["Severity"] != "ok" and may_explain and not is_same_as_all:
         sentences.append("See `swarm explain --lose`.")
     if report.get("NoOffsiteCopy"):
         advice = ": see `swarm explain --lose all`" if may_explain else ""

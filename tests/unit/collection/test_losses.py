@@ -3,6 +3,7 @@
 import pytest
 
 from swarm_agent.api.calls import CALLS, ApiCall
+from swarm_agent.manager.loss import report
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 
@@ -33,6 +34,12 @@ async def test_a_deployment_ends_with_the_missing_offsite_copy(shop):  # noqa: F
     told = await shop.deploy(2)
     *_, last = (line for line in told.splitlines() if not line.startswith("warning:"))  # stderr comes afterwards
     assert told.count("off-site") == 1 and "has no off-site copy" in last
+
+
+async def test_a_single_server_gets_one_hint(shop, monkeypatch):  # noqa: F811
+    monkeypatch.setattr(report, "_lacks_offsite_copy", lambda *_: True)
+    told = await shop.deploy(1)
+    assert "Losing" in told and told.count("swarm explain --lose") == 1
 
 
 async def test_an_older_manager_is_not_asked_about_one_host_instead(shop, module, monkeypatch):  # noqa: F811

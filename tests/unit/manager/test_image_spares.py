@@ -100,8 +100,11 @@ class World:
         return [(it.severity, it.reason) for it in images.problems(self.store.view(), 0)]
 
     def deployment_says(self, level=4):
-        client = SimpleNamespace(get=lambda path, stack: to_builtins(safety.survey(self.store.view(), stack)))
-        return await_spares(client, SimpleNamespace(level=level, stack="s"), 0, [ID])
+        def get(path, stack=""):
+            view = self.store.view()
+            return to_builtins(view.all(Node) if path == "/nodes" else safety.survey(view, stack))
+
+        return await_spares(SimpleNamespace(get=get), SimpleNamespace(level=level, stack="s"), 0, [ID])
 
 
 @pytest.fixture
@@ -175,13 +178,17 @@ async def test_failing_storage_hosts_are_named_and_replaced_without_a_stream_of_
     assert (await world.settle()).spares == ["a", "c"] and not world.problems()
 
 
-@pytest.mark.parametrize(("hosts", "why"), [("a", "has no other host"), ("ab", "bring back b")])
-async def test_a_deployment_warns_if_no_host_can_take_a_copy(world, hosts, why):
-    await world.found(hosts)
-    for other in hosts[1:]:
-        await world.change(other, status=DOWN)
+async def test_a_deployment_warns_if_no_host_can_take_a_copy(world):
+    await world.found("ab")
+    await world.change("b", status=DOWN)
     await world.settle()
-    assert why in world.deployment_says()[0] and not world.problems()
+    assert "bring back b" in world.deployment_says()[0] and not world.problems()
+
+
+async def test_a_single_server_is_not_warned_that_it_has_the_only_copy(world):
+    await world.found("a")
+    await world.settle()
+    assert world.deployment_says() == [] and not world.problems()
 
 
 async def test_a_deployment_fails_if_the_copy_does_not_end(world):

@@ -35,6 +35,9 @@ def await_spares(client: Client, state: State, timeout: float, built: Collection
                 f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster goes on; see `swarm image copies`."
             )
         time.sleep(POLL)
+    unexposed = [image for image in images if image["State"] != "exposed"]
+    if unexposed != images and len(client.get("/nodes")) == 1:  # a single server has the only copy of everything
+        return warnings_of(unexposed)
     return warnings_of(images)
 
 

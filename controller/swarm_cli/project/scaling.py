@@ -16,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rolling i
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.scaling import plan_scale, replicas_of
 from ansible_collections.swarm.cluster.plugins.module_utils.history import services_in
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.repositories import has_deployed
 
 from swarm_cli.session import Session
 
@@ -40,10 +41,15 @@ class Scaling:
 
     @cached_property
     def deployed(self) -> dict[str, Json]:
-        """The specs of the last kept deployment."""
-        kept = [entry for entry in self.state.history if entry["Kept"]]
-        services = services_in(self.stack.client, kept[-1]) if kept else {}
-        return {self.state.short(name): service["Spec"] for name, service in services.items()}
+        """Each service's spec in its last kept deployment. One of other services may have found it stopped."""
+        specs, due = {}, set(map(self.state.short, self.state.services))
+        for entry in (it for it in reversed(self.state.history) if it["Kept"] and due):
+            services = services_in(self.stack.client, entry)
+            for short in due:
+                if service := services.get(self.state.full(short)):
+                    specs[short] = service["Spec"]
+            due = {short for short in due if not entry["Restores"] and not has_deployed(entry, short)}
+        return specs
 
     def run(self, heading: str, counts: Mapping[str, int], drop_writes: bool = False) -> None:
         """Give the services these replicas. Wait until the surplus tasks have ended, and the others are ready."""

@@ -40,6 +40,25 @@ async def test_start_returns_to_the_deployed_replicas_and_nothing_enters_the_his
     assert "no changes" in await cli("deploy") and await cli.history("Number") == [1]
 
 
+async def test_a_dependency_counts_through_a_migration(cli):
+    others = {"zdb": {"image": "db"}, "migrate": {"image": "migrate", "depends_on": ["zdb"]}}
+    await cli.deploy(1, others, depends_on={"migrate": {"condition": "service_completed_successfully"}})
+    assert "Restarting zdb, web" in await cli("restart")
+    said = await cli("stop")
+    assert said.index("web is stopped") < said.index("zdb is stopped") and "warning" not in said
+    await cli("start web")
+    assert replicas(cli, "web", "zdb") == [1, 1]
+
+
+async def test_start_looks_past_a_deployment_of_other_services(cli):
+    await cli.deploy(1, {"worker": {"image": "worker", "scale": 3}, "tool": {"image": "tool"}})
+    await cli("stop worker")
+    cli.write(2, {"worker": {"image": "worker", "scale": 4}, "tool": {"image": "tool", "scale": 0}})
+    for line in ("deploy tool", "deploy web", "start"):
+        await cli(line)
+    assert replicas(cli, "worker", "tool") == [3, 0]
+
+
 async def test_the_next_deployment_starts_a_stopped_service(cli):
     await cli.deploy(1, {"db": {"image": "db"}}, depends_on=["db"])
     assert "no new task of it starts while db is stopped" in await cli("stop db")

@@ -37,6 +37,12 @@ def is_partial(entry: Json) -> bool:
     return _ONLY in entry.get("Commit", "")
 
 
+def has_deployed(entry: Json, service: str) -> bool:
+    """Whether an entry has this service as the files describe it, and not as it happened to be then."""
+    named = str(entry.get("Commit", "")).partition(_ONLY)[2]
+    return not named.endswith(")") or service in named[:-1].split(", ")  # the cluster cuts a long list off
+
+
 def remote_of(url: str) -> str:
     """HOST/PATH without the protocol, the port and the login, which may be a token. It is "" for a local path."""
     found = _URL.fullmatch(url.lower()) or _SCP.fullmatch(url.lower())

@@ -54,12 +54,28 @@ def without_jobs(spec: Json, jobs: set[str]) -> Json:
     return {**spec, "Labels": labels | ({DEPENDS_ON: text} if text else {})}
 
 
-def needs_among(specs: dict[str, Json]) -> dict[str, dict[str, str]]:
-    """What these services wait for among themselves, in the order of their starts."""
-    needs = {
-        short: {it: word for it, word in dependencies(specs[short]).items() if it in specs} for short in sorted(specs)
-    }
+def specs_of(state: State) -> dict[str, Json]:
+    """The stack's specs, by the services' names in the file."""
+    return {state.short(name): service["Spec"] for name, service in sorted(state.services.items())}
+
+
+def needs_among(specs: dict[str, Json], between: dict[str, Json] | None = None) -> dict[str, dict[str, str]]:
+    """What these services wait for among themselves, in the order of their starts. A dependency also counts through
+    the services in `between`, as that on a database does through a migration."""
+    needs = {short: _needs_of(specs[short], specs, between or {}) for short in sorted(specs)}
     return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+
+
+def _needs_of(spec: Json, among: dict[str, Json], between: dict[str, Json]) -> dict[str, str]:
+    needs: dict[str, str] = {}
+    due, unseen = [spec], dict(between)
+    while due:
+        for short, condition in dependencies(due.pop()).items():
+            if short in among:
+                needs.setdefault(short, condition)
+            elif short in unseen:
+                due.append(unseen.pop(short))
+    return needs
 
 
 def is_one_shot(service: Json, state: State) -> bool:
@@ -73,7 +89,8 @@ def is_one_shot(service: Json, state: State) -> bool:
 def plan_restart(state: State, names: Iterable[str]) -> Plan:
     """New tasks for these services. Without names, for all that keep running: a migration must not run by surprise."""
     chosen = list(names) or [name for name, service in state.services.items() if not is_one_shot(service, state)]
-    plan = Plan(needs=needs_among({state.short(name): state.services[name]["Spec"] for name in chosen}))
+    specs = {state.short(name): state.services[name]["Spec"] for name in chosen}
+    plan = Plan(needs=needs_among(specs, specs_of(state)))
     outcomes = {state.short(name): progress.outcome(it, state.tasks_of(it)) for name, it in state.services.items()}
     failed = {short for short, it in outcomes.items() if it == progress.FAILED and short not in plan.needs}
     for short in plan.needs:
@@ -90,7 +107,7 @@ def plan_down(state: State, named: list[Json]) -> Plan:
     """Removes these services and their runs, each before what it depends on. Without any, removes the whole stack."""
     chosen = {it["Spec"]["Name"]: it for it in named} or state.services
     runs = [it for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
-    order = list(needs_among({state.short(name): it["Spec"] for name, it in chosen.items()}))
+    order = list(needs_among({state.short(name): it["Spec"] for name, it in chosen.items()}, specs_of(state)))
     leaving = [
         it for it in runs if not named or (labels_of(it).get(RUN_OF) in chosen and it["Spec"]["Name"] not in chosen)
     ]

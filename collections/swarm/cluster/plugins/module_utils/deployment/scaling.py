@@ -18,7 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_values impor
 from . import progress
 from .backup_plans import COMMAND
 from .changes import DeclareService, Plan
-from .deployed import dependencies, is_one_shot, needs_among, without_jobs
+from .deployed import dependencies, is_one_shot, needs_among, specs_of, without_jobs
 from .desired import Json
 from .state import SLOT, State, mounts_in
 
@@ -35,10 +35,6 @@ def replicas_of(spec: Json | None) -> int | None:
     return 1 if count is None else int(count)
 
 
-def _specs(state: State) -> dict[str, Json]:
-    return {state.short(name): service["Spec"] for name, service in sorted(state.services.items())}
-
-
 def active(state: State) -> list[str]:
     """The services that run or will run. A migration that has ended is not among them, so no `start` repeats it."""
     found = []
@@ -52,22 +48,22 @@ def active(state: State) -> list[str]:
 def counts_to_start(state: State, named: list[str], deployed: Specs) -> dict[str, int]:
     """The replicas of these services, or else of all, and of what they depend on. A stopped one gets its deployed
     number, which may be 0."""
-    specs, counts = _specs(state), {}
+    specs, counts = specs_of(state), {}
     due = list(named or active(state))
     due += [short for short, spec in specs.items() if not named and replicas_of(spec) == 0]
     while due:
         short = due.pop()
-        present = replicas_of(specs.get(short))
-        if short not in counts and present is not None:
-            counts[short] = present or replicas_of(deployed.get(short)) or 0
-            due += dependencies(specs[short])
+        if spec := specs.pop(short, None):
+            due += dependencies(spec)  # also those of a migration, which itself has no replicas
+            if (present := replicas_of(spec)) is not None:
+                counts[short] = present or replicas_of(deployed.get(short)) or 0
     return counts
 
 
 def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan:
     """Gives each service its count. `deployed` are those of the last kept deployment."""
-    specs = _specs(state)
-    plan = Plan(needs=needs_among({short: specs[short] for short in counts}))
+    specs = specs_of(state)
+    plan = Plan(needs=needs_among({short: specs[short] for short in counts}, specs))
     outcomes = {state.short(name): progress.outcome(it, state.tasks_of(it)) for name, it in state.services.items()}
     failed = {short for short, outcome in outcomes.items() if outcome == progress.FAILED and short not in counts}
     for short in plan.needs:
@@ -86,8 +82,8 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
             if count > max(present, replicas_of(deployed.get(short)) or 0, 1):
                 plan.refusals += _second_writers(short, spec)
     stopped = {short for short, spec in specs.items() if counts.get(short, replicas_of(spec)) == 0}
-    for short, spec in specs.items():
-        _review_stops(short, spec, stopped, plan)
+    for short in sorted({*active(state), *counts}):
+        _review_stops(short, specs[short], stopped, plan)
     return plan
 
 

@@ -59,6 +59,15 @@ async def test_start_looks_past_a_deployment_of_other_services(cli):
     assert replicas(cli, "worker", "tool") == [3, 0]
 
 
+async def test_a_restart_does_not_pass_for_a_start(cli):
+    await cli.deploy(1, {"db": {"image": "db"}})
+    await cli("stop web")
+    assert "`swarm start web`" in await cli("restart web db", code=1)
+    assert "web is stopped" in await cli("restart")
+    await cli("stop")
+    assert "`swarm start db web`" in await cli("restart", code=1)
+
+
 async def test_the_next_deployment_starts_a_stopped_service(cli):
     await cli.deploy(1, {"db": {"image": "db"}}, depends_on=["db"])
     assert "no new task of it starts while db is stopped" in await cli("stop db")

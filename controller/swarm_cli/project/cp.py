@@ -14,6 +14,7 @@ from swarm_cli.docker_cli import run_docker
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 
+from .cp_mounts import check_source, check_target
 from .stack import Stack
 
 _IN_TASK = re.compile(r"(?P<service>\w[\w.-]*):(?P<path>.*)", re.DOTALL)
@@ -36,8 +37,13 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
     """
     source, target = _IN_TASK.fullmatch(options.source), _IN_TASK.fullmatch(options.target)
     remote = source or target
-    if remote is None or (source and target) or not remote["path"]:
-        raise ClientError("exactly one side must be SERVICE:PATH", remedy="begin a local path that has a colon with ./")
+    if remote is None:
+        raise ClientError("one side must be SERVICE:PATH", remedy="try `swarm cp web:/app/report.csv .`")
+    if source and target:
+        remedy = "copy to this machine first, or begin a local path that has a colon with ./"
+        raise ClientError("only one side can be SERVICE:PATH", remedy=remedy)
+    if not remote["path"]:
+        raise ClientError(f"{remote[0]} lacks a path", remedy=f"write one after the colon, as in {remote[0]}/tmp")
     stack = Stack(session)
     if stack.manager.uses_key:
         caller.require_administrator(stack.client, "`swarm cp`")
@@ -47,6 +53,11 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
         tasks = _running(stack, service) or tasks
     if options.source == "-" and len(tasks) > 1:
         raise ClientError("standard input can go to only one replica", remedy="choose it with --index")
+    for task in tasks:
+        if target:
+            check_target(task, options.source, remote["path"])
+        else:
+            output.warn(check_source(task, remote["path"]))
     flags = [*["--archive"] * options.archive, *["--follow-link"] * options.follow_link]
     for task in tasks:
         output.aside(f"{'To' if target else 'From'} {stack.label(service, task)} on {stack.host(task)}, {stack}")

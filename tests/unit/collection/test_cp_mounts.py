@@ -1,0 +1,58 @@
+"""The engine copies beneath a tmpfs without a word, so `swarm cp` must refuse. Real copies are in tests/lab."""
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+
+from swarm_cli.project.cp_mounts import check_source, check_target
+
+TASK = {
+    "Spec": {
+        "ContainerSpec": {
+            "Mounts": [
+                {"Type": "tmpfs", "Target": "/conf"},
+                {"Type": "volume", "Target": "/conf/data"},
+                {"Type": "tmpfs", "Target": "/app/cache/"},
+            ],
+            "Configs": [{"File": {"Name": "/conf/c"}}],
+            "Secrets": [{"File": {"Name": "key"}}],
+        }
+    }
+}
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for folder in ("app/cache", "lean/app", "conf"):
+        (tmp_path / folder).mkdir(parents=True)
+
+
+@pytest.mark.parametrize(
+    ("source", "path", "cause"),
+    [
+        ("f", "/conf/", "change it in the project"),
+        ("f", "conf/c", "change it in the project"),
+        ("key", "/run/secrets", "change it in the project"),
+        ("conf/", "/", "change it in the project"),
+        ("f", "//dev/shm/f", "/dev is in memory"),
+        ("-", "/app/x/../cache", "/app/cache is in memory"),
+        ("app", "/", "/app/cache is in memory"),
+        ("app/.", "/app", "/app/cache is in memory"),
+    ],
+)
+def test_a_target_that_the_task_would_not_see_is_refused(source, path, cause):
+    with pytest.raises(ClientError, match=cause):
+        check_target(TASK, source, path)
+
+
+@pytest.mark.parametrize(("source", "path"), [("f", "/conf/data"), ("f", "/config"), ("f", "/"), ("lean/app", "/")])
+def test_a_target_beside_them_passes(source, path):
+    assert check_target(TASK, source, path) is None
+
+
+def test_a_source_in_memory_is_refused_and_one_around_it_gets_a_warning():
+    for path in ("/app/cache", "/conf/written", "/proc/1/status"):
+        with pytest.raises(ClientError, match="swarm exec"):
+            check_source(TASK, path)
+    assert "/app/cache" in check_source(TASK, "/app")[0]
+    assert [check_source(TASK, path) for path in ("/conf", "/conf/c", "/conf/data/f", "/tmp")] == [[]] * 4

@@ -1,6 +1,6 @@
-"""For each verb of Compose that `swarm` lacks: what to type instead."""
+"""For each verb of Compose or Docker that `swarm` lacks: what to type instead."""
 
-_STOP = "`swarm stop` ends the tasks, and `swarm start` starts new ones"
+_STOP = "`swarm stop SERVICE` ends its tasks, and `swarm start SERVICE` starts new ones"
 ADVICE = {
     "attach": "`swarm logs -f` follows a service, and `swarm exec SERVICE sh` opens a shell",
     "build": (
@@ -13,13 +13,22 @@ ADVICE = {
     "create": "`swarm deploy` creates and starts services; one with `scale: 0` does not start",
     "events": "use `swarm docker events`",
     "export": "`swarm cp` copies a task's files, and `swarm volume export` a volume",
+    "help": "put --help after a command, as in `swarm deploy --help`, or use `swarm --help`",
     "images": "`swarm ps` shows each task's image, and `swarm image ls` those of the hosts",
-    "kill": "`swarm stop` ends tasks, `swarm restart` replaces them, and `swarm exec SERVICE kill -HUP 1` signals one",
+    "inspect": "use `swarm explain NAME`, or `swarm docker inspect NAME`",
+    "kill": (
+        "`swarm stop SERVICE` ends its tasks, `swarm restart SERVICE` replaces them, and "
+        "`swarm exec SERVICE kill -HUP 1` signals one"
+    ),
+    "network": "put `swarm docker` in front, as in `swarm docker network ls`",
+    "node": "use `swarm host ls`, or put `swarm docker` in front, as in `swarm docker node ls`",
     "pause": _STOP,
     "port": "`swarm ps` shows the ports, and `swarm forward` reaches one that is not published",
     "pull": "`swarm deploy --pull` uses the newest image of each tag",
     "push": "a deployment gives its images to the hosts without a registry; for one, run `docker compose push`",
-    "rm": "`swarm down` removes services, and `swarm volume rm` deletes data",
+    "rm": "`swarm down SERVICE` removes a service, and `swarm volume rm VOLUME` deletes data",
+    "service": "use `swarm ps`, or put `swarm docker` in front, as in `swarm docker service ls`",
+    "stack": "use `swarm ls`, or put `swarm docker` in front, as in `swarm docker stack ls`",
     "stats": "use `swarm top`",
     "unpause": _STOP,
     "version": "use `swarm --version`",

@@ -51,6 +51,7 @@ def parser(verb: str = "") -> argparse.ArgumentParser:
     for one in (top, *below(top)):
         add_shared(one, CLUSTER)
         refuse_empty_targets(one)
+        one.set_defaults(refuse=one.error)  # the innermost wins, and shows its own usage
     top.description = f"{DESCRIPTION}\n\n{overview(commands)}"
     return top
 
@@ -83,7 +84,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     top = _own_parser(verb) if arguments is None else parser(verb)
     if "_ARGCOMPLETE" in os.environ:
         importlib.import_module("swarm_cli.completion").answer(top)
-    options = top.parse_args(arguments)
+    options, unknown = top.parse_known_args(arguments)
+    if unknown:
+        options.refuse(f"unrecognized arguments: {' '.join(unknown)}")
     try:
         merge_shared(options)
     except ValueError as error:

@@ -42,6 +42,17 @@ def test_a_mistyped_verb_gets_one_line(program, line, end, capsys):
     assert said.endswith(end)
 
 
+def test_an_unknown_option_gets_the_usage_of_its_verb(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["volume", "ls", "--rmi"])
+    assert capsys.readouterr().err.startswith("usage: swarm volume ls")
+
+
+@pytest.mark.parametrize(("line", "advice"), [("service ls", "swarm docker service ls"), ("rm web", "down SERVICE")])
+def test_a_verb_of_docker_gets_what_to_type(line, advice, capsys):
+    assert main(line.split()) == 2 and advice in capsys.readouterr().err
+
+
 def test_an_omitted_argument_does_not_exclude_its_alternative():
     options = parser().parse_args(["volume", "move", "db", "--cancel"])
     assert options.cancel and options.node == ""

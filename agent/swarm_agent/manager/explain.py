@@ -242,7 +242,9 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
         sentences.append(f"update {status.state}: {status.message}")
     sentences += _schedule_facts(service, now)
     if needs := dependencies(service.spec.labels):
-        sentences.append(f"depends on {', '.join(f'{need.name} ({need.condition})' for need in needs)}")
+        sentences.append(f"depends on {', '.join(f'{need.name} being {need.condition}' for need in needs)}")
+    if (replicated := service.spec.mode.replicated) is not None and replicated.replicas == 0:
+        sentences.append("it is stopped; in a project, `swarm start` or `swarm scale SERVICE=N` starts it")
     if service.rebalance:
         sentences.append(f"rebalancing is in progress (requested at {service.rebalance})")
     dead = [key for key, history in slots.items() if _is_given_up(service, history[-1], history)]

@@ -184,7 +184,10 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4096), hard))
     stack = Stack(session)
     reader = _Reader(stack, options, output)
-    reader.find(stack.services(options.services, runs=True), options.tail)
+    services = stack.services(options.services, runs=True)
+    for note in stack.stopped(services):
+        output.aside(f"{note}. A stopped service has no log.")
+    reader.find(services, options.tail)
     if options.index is not None and not reader.logs and not options.follow:
         raise ClientError(f"no replica {options.index} has a log", remedy="see `swarm ps --all`")
     with ThreadPoolExecutor(8) as pool:  # the first line of each costs two round trips

@@ -41,6 +41,8 @@ def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
         output.json(rows)
     else:
         output.table(("NAME", "IMAGE", "HOST", "STATE", "SINCE", "PORTS", "ERROR"), map(_cells, rows))
+        for line in stack.stopped(services):
+            output.aside(line)
 
 
 def _cells(row: Json) -> tuple[str, ...]:

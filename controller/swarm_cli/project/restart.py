@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.deployed import plan_restart
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.scaling import replicas_of
 
 from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
@@ -34,12 +33,11 @@ def restart(session: Session, output: Output, services: list[str], drop_writes: 
     plan = plan_restart(changing.state, names if services else [])
     if not plan.changes:
         raise ClientError(f"{stack} has only jobs; name those that should run again")
-    if stopped := sorted(short for short in plan.needs if replicas_of(changing.state.spec(short)) == 0):
-        cause = f"{', '.join(stopped)} {'are' if stopped[1:] else 'is'} stopped, and a restart starts nothing"
-        remedy = f"use `swarm start {' '.join(stopped)}`"
-        if services or len(stopped) == len(plan.needs):
-            raise ClientError(cause, remedy=remedy)
-        output.warn([f"{cause}; {remedy}"])
+    chosen = [changing.state.services[change.name] for change in plan.services.values()]
+    stopped = stack.stopped(chosen)
+    if stopped and (services or all(stack.stopped([it]) for it in chosen)):
+        raise ClientError(f"a restart starts nothing, and {stopped[0]}")
+    output.warn(stopped)
     if refusals := changing.check_writes(plan, drop_writes):
         raise ClientError("\n".join([*refusals, "nothing was changed"]))
     output.heading(f"Restarting {', '.join(plan.needs)} of {stack}")

@@ -87,12 +87,20 @@ class Stack:
             if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))
         ]
         replicas = read(service, "Spec.Mode.Replicated.Replicas")
+        if not tasks and (stopped := self.stopped([service])):
+            raise ClientError(stopped[0])
         if not tasks and slot and replicas and slot > replicas:
             raise ClientError(f"{self.short(service)} has no replica {slot}; it has {replicas}")
         if not tasks:
             name = self.short(service) + (f".{slot}" if slot else "")
             raise ClientError(f"{name} has no running task; see `swarm ps`, or start a command with `swarm run`")
         return min(reversed(tasks), key=lambda it: (it["Status"]["State"] != "running", it.get("Slot", 0)))
+
+    def stopped(self, services: Iterable[Json]) -> list[str]:
+        """A line about those that have 0 replicas, if there are any."""
+        names = [self.short(it) for it in services if read(it, "Spec.Mode.Replicated.Replicas") == 0]
+        fact = f"{', '.join(names)} {'are' if names[1:] else 'is'} stopped"
+        return [f"{fact}; use `swarm start {' '.join(names)}`"] if names else []
 
     def anonymous_data(self, services: list[Json]) -> Iterator[str]:
         """Says what would go with these services' tasks. `swarm deploy` avoids most anonymous volumes, but

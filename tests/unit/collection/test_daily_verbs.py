@@ -68,6 +68,13 @@ async def test_a_restart_does_not_pass_for_a_start(cli):
     assert "`swarm start db web`" in await cli("restart", code=1)
 
 
+async def test_the_verbs_that_find_no_task_say_that_the_service_is_stopped(cli):
+    await cli.deploy(1)
+    await cli("stop")
+    for line, code in (("ps", 0), ("logs web", 0), ("explain web", 0), ("exec web true", 1), ("cp web:/a .", 1)):
+        assert "`swarm start" in await cli(line, code=code), line
+
+
 async def test_the_next_deployment_starts_a_stopped_service(cli):
     await cli.deploy(1, {"db": {"image": "db"}}, depends_on=["db"])
     assert "no new task of it starts while db is stopped" in await cli("stop db")

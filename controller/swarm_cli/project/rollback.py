@@ -19,7 +19,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.run impor
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.spares import await_spares
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import folder_images
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.variables import review_rollback
-from ansible_collections.swarm.cluster.plugins.module_utils.history import services_in
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
 from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import registry_of
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL
@@ -32,6 +31,7 @@ from swarm_cli.session import Session
 
 from .changing import Changing
 from .history import time_of
+from .kept import as_deployed
 from .plan_text import address_lines, plan_lines
 from .result import Report, add_json, reported
 from .stack import Stack
@@ -67,7 +67,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     entry = choose(changing.state, options.number)
     outcome = report.outcome = changing.outcome
     report.commit, report.restores = entry["Commit"], entry["Number"]
-    kept = services_in(stack.client, entry)
+    kept = as_deployed(stack.client, changing.state, entry)
     merged = merges.wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
     files = folder_reading.volume_files(stack.client, changing.state, merged)
     plan = outcome.plan = plan_rollback(replace(changing.state, volume_files=files), kept)

@@ -14,13 +14,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired i
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import ENDED
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rolling import POLL
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.scaling import plan_scale, replicas_of
-from ansible_collections.swarm.cluster.plugins.module_utils.history import services_in
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.repositories import has_deployed
 
 from swarm_cli.session import Session
 
 from .changing import Changing
+from .kept import as_deployed
 from .plan_text import plan_lines
 from .stack import Stack
 
@@ -41,21 +40,16 @@ class Scaling:
 
     @cached_property
     def deployed(self) -> dict[str, Json]:
-        """Each service's spec in its last kept deployment. One of other services may have found it stopped."""
-        specs, due = {}, set(map(self.state.short, self.state.services))
-        for entry in (it for it in reversed(self.state.history) if it["Kept"] and due):
-            services = services_in(self.stack.client, entry)
-            for short in due:
-                if service := services.get(self.state.full(short)):
-                    specs[short] = service["Spec"]
-            due = {short for short in due if not entry["Restores"] and not has_deployed(entry, short)}
-        return specs
+        """The specs of the last kept deployment."""
+        kept = [entry for entry in self.state.history if entry["Kept"]]
+        services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
+        return {self.state.short(name): service["Spec"] for name, service in services.items()}
 
     def run(self, heading: str, counts: Mapping[str, int], drop_writes: bool = False) -> None:
         """Give the services these replicas. Wait until the surplus tasks have ended, and the others are ready."""
         plan = plan_scale(self.state, counts, self.deployed)
         if any(counts[short] != replicas_of(self.deployed.get(short)) for short in plan.services):
-            plan.notes.append("This lasts until the next deployment or rollback.")
+            plan.notes.append("This lasts until a rollback, or a deployment that includes the service.")
         self._output.heading(f"{heading} {self.stack}")
         self._check(plan, drop_writes)
         self._output.diff(plan_lines(plan))

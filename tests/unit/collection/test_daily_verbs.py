@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Secret, Service, Task, TaskStatus
+from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volumes import Volume
 
@@ -57,6 +58,18 @@ async def test_start_looks_past_a_deployment_of_other_services(cli):
     for line in ("deploy tool", "deploy web", "start"):
         await cli(line)
     assert replicas(cli, "worker", "tool") == [3, 0]
+
+
+@pytest.mark.parametrize("partial_deployments", [1, KEPT])
+async def test_a_rollback_does_not_bring_a_stop_back(cli, partial_deployments):
+    await cli.deploy(1, {"db": {"image": "db"}})
+    await cli("stop db")
+    for version in range(partial_deployments):
+        cli.write(2 + version, {"db": {"image": "db"}})
+        await cli("deploy web")
+    await cli.deploy(9, {"db": {"image": "db"}})
+    await cli("rollback --yes")
+    assert replicas(cli, "db") == [1] and "web:9" not in cli.spec().task_template.container_spec.image
 
 
 async def test_a_restart_does_not_pass_for_a_start(cli):

@@ -20,6 +20,7 @@ from typing import Any
 from rich.console import Console
 
 from swarm_agent.model import limits
+from swarm_agent.model.service.depends_on import STACK
 
 from .client import Agent, CommandError
 from .table import TextTable
@@ -27,6 +28,7 @@ from .verbs import Commands, add_group, add_json, add_verb
 
 Json = dict[str, Any]
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
+_IN_PROJECT = "a deployment has made it; change or remove it in the project, and deploy"
 
 
 def add_commands(commands: Commands) -> None:
@@ -42,10 +44,10 @@ def add_commands(commands: Commands) -> None:
 
 def create(agent: Agent, console: Console, name: str, file: str) -> None:
     """Store the bytes of a file or a pipe as they are. At a terminal, it asks for one line and does not show it."""
-    if any(secret["Spec"]["Name"].lower() == name.lower() for secret in agent.json("/secrets")):
+    for secret in (it for it in agent.json("/secrets") if it["Spec"]["Name"].lower() == name.lower()):
+        remedy = f"create another name, put that into the label or setting, deploy, and run `swarm secret rm {name}`"
         raise CommandError(
-            f"secret {name} exists, and a secret never changes",
-            remedy=f"create another name, put that into the label or setting, deploy, and run `swarm secret rm {name}`",
+            f"secret {name} exists, and a secret never changes", remedy=_IN_PROJECT if _stack_of(secret) else remedy
         )
     data = _read(name, file)
     if not data.strip():
@@ -54,6 +56,10 @@ def create(agent: Agent, console: Console, name: str, file: str) -> None:
         raise CommandError(f"a secret may have up to {limits.SECRET_DATA.most} bytes")
     agent.call("POST", "/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
     console.print(f"secret {name} is created")
+
+
+def _stack_of(secret: Json) -> str:
+    return str((secret["Spec"].get("Labels") or {}).get(STACK, ""))
 
 
 def _read(name: str, file: str) -> bytes:
@@ -103,6 +109,7 @@ def _rows(agent: Agent) -> list[Json]:
             {
                 "ID": secret["ID"],
                 "Name": name,
+                "Stack": _stack_of(secret),
                 "CreatedAt": secret["CreatedAt"],
                 "UsedBy": users + _naming(cluster, name),
                 "Opens": [volume["Name"] for volume in volumes if name in volume.get("BackupPasswords", ())],
@@ -132,7 +139,8 @@ def rm(agent: Agent, console: Console, names: list[str], force: bool) -> None:
         if name not in known:
             raise CommandError(f"there is no secret {name}", remedy="see `swarm secret ls`")
         if users := known[name]["UsedBy"]:
-            raise CommandError(f"secret {name} is in use by {', '.join(users)}", remedy="give them another one first")
+            remedy = _IN_PROJECT if known[name]["Stack"] else "give them another one first"
+            raise CommandError(f"secret {name} is in use by {', '.join(users)}", remedy=remedy)
         if known[name]["Opens"] and not force:
             raise CommandError(
                 f"secret {name} may be all that opens the backups of {', '.join(known[name]['Opens'])}",

@@ -162,6 +162,17 @@ async def test_a_secret_is_stored_exactly_and_rotated_by_its_name(cli, monkeypat
     assert "staff " not in await cli("secret ls")
 
 
+async def test_a_secret_with_the_name_of_the_next_version_does_not_replace_the_files_value(cli, monkeypatch):
+    await cli.deploy(1)
+    for line in ("secret rm shop_key_v1", "secret create shop_key_v1 key"):
+        assert "in the project" in await cli(line, code=1)
+    pipe(monkeypatch, b"other")
+    await cli("secret create shop_key_v2")
+    assert "no changes" in await cli("deploy") and cli.key() == "key 1"
+    await cli.deploy(2)
+    assert cli.key() == "key 2" and "shop_key_v2" in await cli("secret ls")
+
+
 async def test_a_blank_secret_and_a_value_as_an_argument_are_refused(cli, monkeypatch):
     pipe(monkeypatch, b"\n")
     assert "is empty" in await cli("secret create a -", code=1)

@@ -118,7 +118,7 @@ def _blob(kind: str, key: str, desired: Desired, state: State, options: Options,
         return str(entry["name"])
     data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
     versions = [(0, {}), *blobs.versions(entry["name"], state.blobs[kind].values())]
-    own = [it for it in versions if desired.stack_file or labels_of(it[1]).get(NAMESPACE, state.stack) == state.stack]
+    own = [it for it in versions if desired.stack_file or _is_own_version(kind, it[1], state)]
     number, newest = own[-1] if options.versioned else (0, state.blobs[kind].get(entry["name"], {}))
     is_comparable = newest and (desired.stack_file or (read(newest, "Spec.Templating.Name") or "") == templating)
     verdict = blobs.compare(kind, newest, data) if is_comparable else blobs.DIFFERENT
@@ -145,8 +145,21 @@ def _blob(kind: str, key: str, desired: Desired, state: State, options: Options,
         relabel = RelabelBlob(kind, name, newest, entry["labels"])
         plan.changes += [] if relabel in plan.changes else [relabel]  # two keys may have one name
     if verdict == blobs.UNKNOWN:
-        plan.warnings.append(f"secret {name} was left unchanged: a deployment cannot compare what others have created")
+        plan.warnings.append(
+            f"{place}: secret {name} was left unchanged, so this value is ignored: a deployment cannot compare what "
+            f"others have created. To use the value, give the secret another name."
+        )
     return name
+
+
+def _is_own_version(kind: str, version: Json, state: State) -> bool:
+    """One without a stack counts too, unless it is a secret of unknown content that no service of this stack uses."""
+    labels = labels_of(version)
+    if NAMESPACE in labels:
+        return state.is_own(version)
+    if kind != "secret" or not version or blobs.CONTENT_LABEL in labels:
+        return True
+    return bool(blobs.users_of(kind, version, state.services.values()))
 
 
 def _is_blank(data: bytes) -> bool:

@@ -91,7 +91,8 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
         output.warn(outcome.warnings)
     running = f"runs {', '.join(desired.named)}" if desired.named else "is running"
     output.heading(f"Stack {desired.name} {running}")
-    output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
+    if outcome.addresses or outcome.urls or not desired.named:  # the other services may have ports
+        output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
     _show_losses(session, desired.name)
 
 

@@ -70,7 +70,8 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
         name, spec, count = state.full(short), specs[short], counts[short]
         present, service = replicas_of(spec), state.services[name]
         if present is None:
-            plan.refusals.append(f"{short} is {_kind_of(spec)}, so it has no replicas; `swarm down {short}` removes it")
+            advice = f"`swarm down {short}` removes it" if short in active(state) else "it has ended"
+            plan.refusals.append(f"{short} is {_kind_of(spec)}, so it has no replicas; {advice}")
         elif count != present:
             # A newer version's failed migration must not hold back the version that was deployed.
             is_deployed = spec["TaskTemplate"] == read(deployed.get(short), "TaskTemplate")

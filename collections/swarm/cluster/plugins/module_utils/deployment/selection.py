@@ -30,7 +30,8 @@ def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune:
         raise ClientError("a deployment of named services removes none", remedy="prune without names")
     for name in named:
         if name in whole.inactive:
-            raise ClientError(f"service {name} is in no active profile", remedy="activate its profile")
+            remedy = "name one of its profiles with --profile (profiles in Ansible)"
+            raise ClientError(f"service {name} is in no active profile", remedy=remedy)
         if name not in whole.services:
             raise ClientError(f"the project has no service {name!r}; it has {', '.join(whole.services)}")
     if not named or set(named) == set(whole.services):
@@ -97,7 +98,7 @@ def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     if desired.whole is None:
         return []
     others = [short for short in desired.whole.services if short not in desired.named]
-    plan.notes.append(f"Only {', '.join(desired.named)} is deployed. Left as they are: {', '.join(others)}.")
+    plan.notes.append(f"This deploys only {', '.join(desired.named)}. Left as they are: {', '.join(others)}.")
     found = []
     if changed := [short for short in plan.services if short not in desired.named]:
         needed = ", ".join(changed)

@@ -200,7 +200,8 @@ def review_rollback(plan: Plan, variables: Variables) -> None:
         now, then = _environment(present), _environment(change.spec)
         names = [name for name, value in then.items() if now.get(name) != value]
         if back := ", ".join([*names, *(f"secret {name}" for name in _other_secrets(change))]):
-            plan.notes.append(f"These values of {short} go back: {back}.")
+            fact = f"These values of {short} go back" if present else f"{short} returns with its former values"
+            plan.notes.append(f"{fact}: {back}.")
         outdated |= {name for name in names if name in stored and stored[name] != then[name]}
         before, after = (_EDGE.join(map(_EDGE.join, _texts(spec).values())) for spec in (present, change.spec))
         outdated |= {name for name, value in long_ones.items() if value in before and value not in after}

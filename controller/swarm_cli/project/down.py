@@ -12,8 +12,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment import wr
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.checking import refusals_of
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.deployed import plan_down
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import RUN_STACK
+from ansible_collections.swarm.cluster.plugins.module_utils.repositories import limited_to
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_variables import list_variables
 
+from swarm_agent.model.words import counted
 from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
@@ -54,12 +56,19 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     if not plan.changes:
         check_name(session, stack, may_be_absent=options.forget)
     leaving = {getattr(change, "name", "") for change in plan.changes} & state.services.keys()
+    only = sorted(map(state.short, leaving)) if leaving != state.services.keys() else []
+    if options.forget and leaving != state.services.keys():
+        remedy = "leave out --forget, or remove all services"
+        raise ClientError("--forget deletes the history of the whole stack, so nothing was changed", remedy=remedy)
+    if options.forget and state.history:
+        entries = counted(len(state.history), "entry", "entries")
+        plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
     plan.notes += [
         f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
     ]
     if not named and list_variables(stack.client, stack.name):
         plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
-    output.heading(f"Taking down {stack}")
+    output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
     output.diff(plan_lines(plan))
     losses = [*writes.losses(state, plan), *stack.anonymous_data([state.services[name] for name in sorted(leaving)])]
     with contextlib.suppress(ApiError):  # a removal needs no check, only its warnings
@@ -69,7 +78,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         output.line("Nothing was changed.")
         return
     output.confirm("Remove it anyway?", options.yes or not losses)
-    with changing.recorded("removed") if leaving else contextlib.nullcontext():
+    with changing.recorded("removed", **limited_to({}, only)) if leaving else contextlib.nullcontext():
         changing.apply(plan)
     if options.forget and state.level >= history.LEVEL:
         history.forget(stack.client, stack.name)

@@ -72,6 +72,15 @@ async def test_a_rollback_does_not_bring_a_stop_back(cli, partial_deployments):
     assert replicas(cli, "db") == [1] and "web:9" not in cli.spec().task_template.container_spec.image
 
 
+async def test_down_of_one_service_keeps_the_history_and_names_its_dependents(cli):
+    await cli.deploy(1, {"db": {"image": "db"}}, depends_on=["db"])
+    assert "whole stack" in await cli("down db --forget", code=1) and replicas(cli, "db") == [1]
+    said = await cli("down db")
+    assert "Taking down db of stack shop" in said and "web depends on db" in said
+    assert await cli.history("Commit") == ["", "(only db)"]
+    assert "history is deleted: 2 entries" in await cli("down web --forget --dry-run")
+
+
 async def test_a_restart_does_not_pass_for_a_start(cli):
     await cli.deploy(1, {"db": {"image": "db"}})
     await cli("stop web")

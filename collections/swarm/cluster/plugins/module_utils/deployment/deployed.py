@@ -114,6 +114,10 @@ def plan_down(state: State, named: list[Json]) -> Plan:
     leaving += sorted(chosen.values(), key=lambda it: -order.index(state.short(it["Spec"]["Name"])))
     plan = Plan([Remove("service", it["Spec"]["Name"], it) for it in leaving])
     others = [it for it in state.all_services if it not in leaving]
+    gone = set(map(state.short, chosen))
+    for short, spec in specs_of(state).items():
+        for other in (it for it in dependencies(spec) if it in gone and short not in gone):
+            plan.warnings.append(f"{short} depends on {other}, so its new tasks may wait until {other} is back")
     for kind, items in () if named else (*state.blobs.items(), ("network", state.networks)):
         for name, item in ((name, item) for name, item in items.items() if state.is_own(item)):
             if (

@@ -284,6 +284,18 @@ def test_two_clones_of_a_commit_have_one_build(project, tmp_path):
     assert digest("one") != digest("two")
 
 
+def test_the_umask_002_is_no_change_but_other_modes_are(tmp_path):
+    def digest(folder_mode, file_mode):
+        (tmp_path / "app").chmod(folder_mode)
+        (tmp_path / "app/run").chmod(file_mode)
+        return Context(str(tmp_path), "Dockerfile", b"", []).digest()
+
+    (tmp_path / "app").mkdir()
+    (tmp_path / "app/run").write_text("x")
+    assert digest(0o755, 0o644) == digest(0o775, 0o664)
+    assert len({digest(0o755, mode) for mode in (0o644, 0o755, 0o600, 0o666, 0o4755)}) == 5
+
+
 # --- with an access key ----------------------------------------------------------------------------------------------
 
 

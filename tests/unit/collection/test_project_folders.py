@@ -126,12 +126,13 @@ def test_a_name_that_an_image_cannot_have_is_refused(project):
         mounted(project, "./x:/m")
 
 
-def test_another_umask_is_no_change(project):
+@pytest.mark.parametrize("labels", [{}, {"swarm.volumes.content": "/m"}], ids=["merged", "content"])
+def test_another_umask_is_no_change(project, labels):
     fill(project, "x/a")
     digests = set()
     for mode in (0o644, 0o664):
         (project.path / "x/a").chmod(mode)
-        digests |= translated(project, "./x:/m").builds.keys()
+        digests |= translated(project, "./x:/m", labels=labels).builds.keys()
     assert len(digests) == 1
 
 

@@ -76,12 +76,17 @@ def walk(folder: str, rules: Sequence[Rule], prefix: str = "") -> Iterator[str]:
             yield from walk(folder, rules, f"{path}/")
 
 
+def without_umask(mode: int) -> int:
+    """Checkouts differ in the group's right to write, by their users' umask. That is no change of the project."""
+    return mode if mode & stat.S_IWOTH else mode & ~stat.S_IWGRP
+
+
 def digest_of(folder: str, paths: Sequence[str], more: bytes) -> str:
     """Hash the names, modes and contents of these paths. Raises OSError."""
     total = hashlib.sha256(more)
     for path in paths:
         full = os.path.join(folder, path)
-        mode = os.lstat(full).st_mode
+        mode = without_umask(os.lstat(full).st_mode)
         content = os.readlink(full) if stat.S_ISLNK(mode) else ""
         if stat.S_ISREG(mode):
             with open(full, "rb") as file:

@@ -24,6 +24,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.build_contex
     owned_by_root,
     rules_of,
     walk,
+    without_umask,
 )
 
 if TYPE_CHECKING:
@@ -95,8 +96,7 @@ class Content:
 
 
 def _even(mode: int) -> int:
-    """Checkouts differ in the group's right to write, by their users' umask. That is no change of the project."""
-    return mode & (0o777 if mode & stat.S_IWOTH else 0o757)
+    return without_umask(mode) & 0o777
 
 
 @dataclass(frozen=True)

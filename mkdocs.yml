@@ -3,7 +3,9 @@
 site_name: swarm.cluster
 site_description: A few Linux hosts as one cluster that runs your compose.yaml
 site_dir: build/site
-exclude_docs: "*.py"
+exclude_docs: |
+  *.py
+  __pycache__/
 hooks: [docs/site_hooks.py]
 
 strict: true

@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Iterator
 
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.public_ports import limited_to
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 from swarm_cli.arguments import Commands, add_format, add_services, add_verb
@@ -46,8 +47,8 @@ def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
 
 
 def _cells(row: Json) -> tuple[str, ...]:
-    image = row["Image"].partition("@")[0]
-    return row["Name"], image, row["Host"], row["State"], age(row["Since"]), ", ".join(row["Ports"]), row["Error"]
+    image, ports = row["Image"].partition("@")[0], ", ".join(row["Bindings"])
+    return row["Name"], image, row["Host"], row["State"], age(row["Since"]), ports, row["Error"]
 
 
 def _rows(stack: Stack, service: Json, tasks: list[Json], replaced: bool) -> Iterator[Json]:
@@ -86,7 +87,22 @@ def _row(stack: Stack, service: Json, name: str, task: Json) -> Json:
         "Host": stack.host(task),
         "State": state,
         "Since": status.get("Timestamp") or task["CreatedAt"],
-        "Ports": [f"{it.get('PublishedPort', '')}->{it['TargetPort']}/{it['Protocol']}" for it in ports],
+        "Ports": [_mapping(port) for port in ports],
+        "Bindings": [binding for port in ports for binding in _bindings(service, port)],
         "ExitCode": read(status, "ContainerStatus.ExitCode") if state in _STATES["exited"] else None,
         "Error": status.get("Err", ""),
     }
+
+
+def _mapping(port: Json) -> str:
+    return f"{port.get('PublishedPort', '')}->{port['TargetPort']}/{port['Protocol']}"
+
+
+def _bindings(service: Json, port: Json) -> list[str]:
+    """The port after each address to which it is limited, or alone."""
+    spec, mapping = service["Spec"], _mapping(port)
+    if port.get("PublishMode") == "host":
+        return [mapping]
+    declared = {it.get("PublishedPort") for it in read(spec, "EndpointSpec.Ports") or []}
+    as_declared = port if port.get("PublishedPort") in declared else {**port, "PublishedPort": 0}
+    return [f"{address.strip()}:{mapping}" for address in limited_to(spec, as_declared)] or [mapping]

@@ -6,9 +6,10 @@ import json
 import sys
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.model.levels import V0_6
-from swarm_agent.model.objects import Secret, Service, Task, TaskStatus
+from swarm_agent.model.objects import Endpoint, Secret, Service, Task, TaskStatus
 from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volumes import Volume
@@ -95,6 +96,23 @@ async def test_the_verbs_that_find_no_task_say_that_the_service_is_stopped(cli):
     await cli("stop")
     for line, code in (("ps", 0), ("logs web", 0), ("explain web", 0), ("exec web true", 1), ("cp web:/a .", 1)):
         assert "`swarm start" in await cli(line, code=code), line
+
+
+@pytest.mark.parametrize(
+    ("ports", "shown"),
+    [
+        (["127.0.0.1:8080:80"], " 127.0.0.1:8080->80/tcp"),
+        (["127.0.0.1:8080:80", "8081:80"], " 127.0.0.1:8080->80/tcp, 8081->80/tcp"),
+        (["127.0.0.1::80", "8081:80"], " 127.0.0.1:30000->80/tcp, 8081->80/tcp"),
+    ],
+)
+async def test_ps_shows_the_address_of_a_port_that_is_limited_to_one(cli, ports, shown):
+    await cli.deploy(1, ports=ports)
+    service = cli.door.store.view().by_name(Service, "shop_web")
+    assigned = [replace(it, published_port=it.published_port or 30000) for it in service.spec.endpoint_spec.ports]
+    await cli.door.store.update(lambda tx: tx.update(replace(service, endpoint=Endpoint(ports=assigned))))
+    assert shown in await cli("ps")
+    assert json.loads(await cli("ps --json"))[0]["Ports"] == shown.strip().replace("127.0.0.1:", "").split(", ")
 
 
 async def test_the_next_deployment_starts_a_stopped_service(cli):

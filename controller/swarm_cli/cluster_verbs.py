@@ -32,6 +32,7 @@ _FOR_KEYS = {
     "explain", "route ls", "route ca", "volume ls", "volume inspect", "volume backup", "volume backups", "volume verify"
 }  # fmt: skip
 """The other verbs would be refused half-way, or show the key's part as the whole cluster."""
+_INSTEAD_OF_OVERVIEWS = "for your project, use `swarm ps`, `swarm explain`, `swarm route ls` and `swarm volume ls`"
 _WITHOUT_QUORUM = {"status", "members", "mesh"}
 
 
@@ -55,8 +56,10 @@ def _run(name: str, command: Callable[..., None], session: Session) -> None:
     agent, session.any_host = Agent(swarmctl.DEFAULT_SOCKET), name in _WITHOUT_QUORUM
     if "agent" in inspect.signature(command).parameters:
         agent = Agent(Path(session.manager.socket), url=session.manager.endpoint.url)
-        if session.manager.uses_key and name not in _FOR_KEYS:
-            caller.require_administrator(session.client, f"`swarm {name}`")
+        asked = name if getattr(session.options, "lose", None) is None else f"{name} --lose"
+        if session.manager.uses_key and asked not in _FOR_KEYS:
+            remedy = _INSTEAD_OF_OVERVIEWS if name in ("status", "top", "ui") else ""
+            caller.require_administrator(session.client, f"`swarm {asked}`", remedy)
         if name.split()[-1] not in _READING:
             session.output.aside(f"On {session.manager}")
         short_names.resolve(session, name)

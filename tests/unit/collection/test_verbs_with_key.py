@@ -76,6 +76,13 @@ async def test_other_verbs_and_stacks_are_refused_before_any_change(shop, ci):  
     assert ci.door.store.index == before
 
 
+async def test_a_refusal_names_the_command_and_what_a_key_can_use(ci):
+    await ci.deploy(1)
+    assert "`swarm explain --lose` is for administrators only" in await ci("explain --lose first", code=1)
+    for line in ("status", "top"):
+        assert "`swarm ps`" in await ci(line, code=1), line
+
+
 async def test_following_logs_ends_with_the_key(ci, monkeypatch):
     await ci.deploy(1)
     follow, loop = logs._Reader.follow, asyncio.get_running_loop()

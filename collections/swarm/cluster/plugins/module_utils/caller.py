@@ -32,10 +32,11 @@ def key_of(client: Client) -> dict[str, Any]:
         return {}
 
 
-def require_administrator(client: Client, what: str) -> None:
+def require_administrator(client: Client, what: str, remedy: str = "") -> None:
     """Raises ClientError."""
     if key := key_of(client):
-        raise ClientError(f"{what} is for administrators only; the access key {key['Name']} has the role {key['Role']}")
+        cause = f"{what} is for administrators only; the access key {key['Name']} has the role {key['Role']}"
+        raise ClientError(cause, remedy=remedy)
 
 
 def require_stack(client: Client, stack: str) -> None:

@@ -221,8 +221,9 @@ class KeyTunnel(Tunnel):
     def _explained(self, said: str) -> str:
         if "Permission denied" in said:
             return (
-                f"{said}\nThe key was removed or never added, or this host takes no access keys. An administrator can "
-                "check with `swarm access ls` and `swarm access hosts`."
+                f"{said}\nIf ssh does not find your private key by itself, set SWARM_SSH_KEY to its path. Otherwise "
+                "the key was removed or never added, or this host takes no access keys. An administrator can check "
+                "with `swarm access ls` and `swarm access hosts`."
             )
         if "Host key verification failed" in said:
             return f"{said}\nSet SWARM_KNOWN_HOSTS to what an administrator gets from `swarm access hosts`."

@@ -152,7 +152,7 @@ def read_users(text: str) -> Pairs:
         if found["cost"] and not 4 <= int(found["cost"]) <= MAX_COST:
             raise ValueError(f"line {number}: bcrypt's cost is {found['cost']}, but it must be from 4 to {MAX_COST}")
         if name in users:
-            raise ValueError(f"line {number} repeats a name")
+            raise ValueError(f"line {number} repeats a name; keep one line for each user")
         users[name] = hashed
     if not 0 < len(users) <= MAX_USERS:
         raise ValueError(f"it has {len(users):,} users, but it must have 1 to {MAX_USERS}")

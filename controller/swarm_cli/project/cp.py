@@ -54,10 +54,8 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
     if options.source == "-" and len(tasks) > 1:
         raise ClientError("standard input can go to only one replica", remedy="choose it with --index")
     for task in tasks:
-        if target:
-            check_target(task, options.source, remote["path"])
-        else:
-            output.warn(check_source(task, remote["path"]))
+        path = remote["path"]
+        output.warn(check_target(task, options.source, path) if target else check_source(task, path))
     flags = [*["--archive"] * options.archive, *["--follow-link"] * options.follow_link]
     for task in tasks:
         output.aside(f"{'To' if target else 'From'} {stack.label(service, task)} on {stack.host(task)}, {stack}")

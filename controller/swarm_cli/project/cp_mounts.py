@@ -11,6 +11,7 @@ from pathlib import PurePosixPath
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import CONTENT
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import mounts_in
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
@@ -21,17 +22,20 @@ Mounts = dict[PurePosixPath, str]
 """The type of each target."""
 
 
-def check_target(task: Json, source: str, path: str) -> None:
-    """Raise ClientError if the task would not see all of the local `source` at `path`."""
+def check_target(task: Json, source: str, path: str) -> list[str]:
+    """Return the warnings. Raises ClientError if the task would not see all of the local `source` at `path`."""
     mounts, name = _mounts_of(task), os.path.basename(source.rstrip("/"))
     root = _absolute(path) / ("" if source == "-" or name == ".." else name)
     below = [it for it in mounts if root in it.parents and os.path.lexists(os.path.join(source, it.relative_to(root)))]
-    for target in filter(None, [_mount_at(mounts, root), *below]):
+    reached = list(filter(None, [_mount_at(mounts, root), *below]))
+    for target in reached:
         if mounts[target] == _FILE or _is_project_folder(mounts, target):
             raise ClientError(f"{target} is read-only in the task", remedy="change it in the project, and deploy")
         if mounts[target] == _TMPFS:
             remedy = "use a pipe, as in `swarm exec SERVICE tee PATH < FILE`"
             raise ClientError(f"{target} is in memory, where the engine cannot copy to", remedy=remedy)
+    text = "is the task's own copy of a folder, so a command that ends the task will ask for --drop-writes"
+    return [f"{it} {text}" for it in reached if mounts[it] == CONTENT]
 
 
 def check_source(task: Json, path: str) -> list[str]:

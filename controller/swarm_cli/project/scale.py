@@ -30,7 +30,7 @@ def _count(text: str) -> tuple[str, int]:
 def scale(session: Session, counts: list[tuple[str, int]], drop_writes: bool) -> None:
     """Set the replicas of services, and wait until they run.
 
-    The next deployment or rollback sets them back. To keep them, write deploy.replicas in the compose file.
+    A rollback or their next deployment sets them back. To keep them, write deploy.replicas in the compose file.
     """
     scaling = Scaling(session)
     wanted = {scaling.named([name])[0]: count for name, count in counts}

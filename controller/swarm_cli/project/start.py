@@ -31,7 +31,7 @@ def start(session: Session, output: Output, services: list[str]) -> None:
         raise ClientError(f"{short} is global or a job, so it is never stopped; `swarm restart {short}` runs it anew")
     unknown = sorted(short for short, count in counts.items() if not count)
     advice = [
-        f"the last deployment in the history has no replicas of {short}; start it with `swarm scale {short}=1`"
+        f"the last deployment has no replicas of {short}; if the project still has it, use `swarm scale {short}=1`"
         for short in unknown
     ]
     if unknown and (named or not scaling.deployed):

@@ -11,6 +11,7 @@ TASK = {
             "Mounts": [
                 {"Type": "tmpfs", "Target": "/conf"},
                 {"Type": "volume", "Target": "/conf/data"},
+                {"Type": "content", "Target": "/www"},
                 {"Type": "tmpfs", "Target": "/app/cache/"},
             ],
             "Configs": [{"File": {"Name": "/conf/c"}}],
@@ -47,7 +48,11 @@ def test_a_target_that_the_task_would_not_see_is_refused(source, path, cause):
 
 @pytest.mark.parametrize(("source", "path"), [("f", "/conf/data"), ("f", "/config"), ("f", "/"), ("lean/app", "/")])
 def test_a_target_beside_them_passes(source, path):
-    assert check_target(TASK, source, path) is None
+    assert check_target(TASK, source, path) == []
+
+
+def test_a_target_in_the_tasks_copy_of_a_folder_gets_a_warning():
+    assert "--drop-writes" in check_target(TASK, "f", "/www/f")[0]
 
 
 def test_a_source_in_memory_is_refused_and_one_around_it_gets_a_warning():

@@ -82,6 +82,26 @@ async def test_down_of_one_service_keeps_the_history_and_names_its_dependents(cl
     assert "history is deleted: 2 entries" in await cli("down web --forget --dry-run")
 
 
+async def test_a_stopped_service_does_not_start_beside_its_new_name(cli):
+    database = {"image": "db", "volumes": ["a:/data"]}
+    await cli.deploy(1, {"db": database})
+    await cli("stop")
+    cli.write(1, {"pg": database})
+    assert "--prune" in await cli("deploy pg", code=1)
+    for line in ("deploy", "stop", "start"):
+        await cli(line)
+    assert "pg writes to shop_a too" in await cli("scale db=1", code=1)
+    await cli("stop")
+    assert "writes to shop_a too" in await cli("scale db=1 pg=1", code=1) and replicas(cli, "db", "pg") == [0, 0]
+
+
+async def test_services_that_were_deployed_with_one_volume_start_again(cli):
+    await cli.deploy(1, {"worker": {"image": "worker", "volumes": ["a:/a"]}}, volumes=["a:/a"])
+    for line in ("stop", "start web", "start worker"):
+        await cli(line)
+    assert replicas(cli, "web", "worker") == [1, 1]
+
+
 async def test_a_restart_does_not_pass_for_a_start(cli):
     await cli.deploy(1, {"db": {"image": "db"}})
     await cli("stop web")

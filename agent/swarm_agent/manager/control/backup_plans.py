@@ -160,5 +160,6 @@ def _check_others(view: Reader, spec: ServiceSpec, plan: BackupPlan) -> None:
         if theirs is not None and (shared := names.intersection(_names(other.spec, theirs, 1))):
             raise ValueError(
                 f"service {other.spec.name} already backs up volume {min(shared)}; "
-                f"leave it out with {backup_labels.VOLUMES}, or remove the backup labels of one service"
+                f"leave it out with {backup_labels.VOLUMES}, or remove the backup labels of one service. "
+                "If you renamed the service, deploy with --prune instead"
             )

@@ -11,6 +11,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import claims_of
 
 Json = dict[str, Any]
+PRUNE = "--prune (prune in Ansible)"
 _OF_THE_SYSTEM = ("/dev/", "/etc/localtime", "/etc/timezone", "/proc/", "/run/", "/sys/", "/var/run/")
 
 
@@ -54,14 +55,19 @@ def shares_data(old: Json, new: Json) -> bool:
 def inherited_data(old: Json, new: Json) -> str:
     """A source that both specs write to at the same path, as one program under two names does; "" if there is none."""
     is_stopped = read(old, "Mode.Replicated.Replicas") == 0 or "ReplicatedJob" in (old.get("Mode") or {})
-    return "" if is_stopped else min((source for source, _target in _written(old) & _written(new)), default="")
+    return "" if is_stopped else same_data(old, new)
+
+
+def same_data(one: Json, other: Json) -> str:
+    """Like `inherited_data`, whether or not they run."""
+    return min((source for source, _target in _written(one) & _written(other)), default="")
 
 
 def second_writer(new: str, old: str, source: str) -> str:
     """The message about a new service with `inherited_data`."""
     return (
         f"service {new} would write to {source} while {old}, which is not in the files, still does. If you renamed "
-        f"the service, deploy with prune, which ends the old one first."
+        f"the service, deploy with {PRUNE}, which ends the old one first."
     )
 
 

@@ -16,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import password_warnings
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import (
+    PRUNE,
     hands_over,
     inherited_data,
     is_in_the_way,
@@ -207,7 +208,7 @@ def add_services(declared: list[DeclareService], orphans: dict[str, Json], optio
             leaves_data = any(shares_data(orphan["Spec"], it.spec) for it in declared)
             removals.append(Remove("service", name, orphan, successors, leaves_data))
             continue
-        plan.warnings.append(f"service {name} is not in the files; prune removes it")
+        plan.warnings.append(f"service {name} is not in the files; {PRUNE} removes it")
         for new in (change for change in declared if change.current is None):
             if source := inherited_data(orphan["Spec"], new.spec):
                 plan.refusals.append(second_writer(new.name, name, source))

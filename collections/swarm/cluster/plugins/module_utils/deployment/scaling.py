@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from ansible_collections.swarm.cluster.plugins.module_utils import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read, write
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import same_data
 
 from . import progress
 from .backup_plans import COMMAND
@@ -83,6 +84,9 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
             if count > max(present, replicas_of(deployed.get(short)) or 0, 1):
                 plan.refusals += _second_writers(short, spec)
     stopped = {short for short, spec in specs.items() if counts.get(short, replicas_of(spec)) == 0}
+    running = {short: specs[short] for short in {*active(state), *counts} - stopped}
+    for short in (it for it, change in plan.services.items() if not change.before["replicas"]):
+        plan.refusals += _other_writers(short, running, deployed)
     for short in sorted({*active(state), *counts}):
         _review_stops(short, specs[short], stopped, plan)
     return plan
@@ -102,6 +106,18 @@ def _second_writers(short: str, spec: Json) -> Iterator[str]:
         source = mount.get("Source", "")
         if mount.get("Type") == "volume" and source and not mount.get("ReadOnly") and not SLOT.search(source):
             yield f"{short} writes to volume {source}; for more replicas, set them in the compose file and deploy"
+
+
+def _other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[str]:
+    """A service that starts may share its data only with those that were deployed beside it, unlike its new name."""
+    together = {name for name, spec in deployed.items() if replicas_of(spec) != 0}
+    for other in sorted(running.keys() - {short}):
+        source = same_data(running[short], running[other])
+        if source and not {short, other} <= together:
+            yield (
+                f"{other} writes to {source} too, and was not deployed beside {short}. After a rename, remove the old "
+                f"service with `swarm deploy --prune`. To run both, give them replicas in the compose file and deploy."
+            )
 
 
 def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None:

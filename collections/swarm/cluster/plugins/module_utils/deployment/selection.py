@@ -15,6 +15,7 @@ from dataclasses import replace
 from ansible_collections.swarm.cluster.plugins.module_utils import blobs, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import PRUNE, same_data
 
 from .backup_plans import named_before
 from .changes import Plan
@@ -27,7 +28,7 @@ def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune:
     """The part of a project that these services need; all of it without names. Raises ClientError."""
     named = list(dict.fromkeys(name.replace(".", "-") for name in names))
     if named and prune:
-        raise ClientError("a deployment of named services removes none", remedy="prune without names")
+        raise ClientError("a deployment of named services removes none", remedy=f"use {PRUNE} without names")
     for name in named:
         if name in whole.inactive:
             remedy = "name one of its profiles with --profile (profiles in Ansible)"
@@ -108,7 +109,18 @@ def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     for short in (it for it in others if it not in desired.services):
         reasons = _ties(short, desired.whole, state, plan)
         found += [f"{reason}. Also name {short}." for reason in reasons]
-    return found
+    return [*found, *_renames(desired.whole, state, plan)]
+
+
+def _renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
+    """`start` or a rollback would bring a stopped service back beside the one that has its data now."""
+    known = {*whole.services, *whole.inactive}
+    specs = {state.short(name): service["Spec"] for name, service in state.services.items()}
+    stopped = {short: spec for short, spec in specs.items() if short not in known and not _runs(spec)}
+    for new in (change for change in plan.services.values() if change.current is None):
+        for old, spec in stopped.items():
+            if source := same_data(spec, new.spec):
+                yield f"{new.short} gets {source} from {old}, which is not in the files. Deploy all, with {PRUNE}."
 
 
 def _runs(spec: Json | None) -> bool:

@@ -70,6 +70,8 @@ def loss_of(service: str, tasks: list[Json], written: Mapping[str, list[str]], h
     targets = [mount["Target"] for mount in content_of(writers[0]["Spec"]) if _is_inside(first, mount["Target"])]
     files = "; ".join(f"{', '.join(written[task['ID']])} of task {task['ID']}" for task in writers)
     keeping = f"To keep them, label it `swarm.volumes.{MERGED}: {max(targets, key=len, default='PATH')}` and deploy."
+    if writers[1:]:
+        keeping += f" That keeps the files of only one task, so it needs {DROP_WRITES}."
     return (
         f"service {service} would lose files that it has written, such as {files}. "
         f"{'A new volume takes over the files of only one task.' if has_takeover else keeping} "

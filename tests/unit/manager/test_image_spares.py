@@ -17,6 +17,7 @@ from swarm_agent.management.server.image_calls import ImageCalls
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.images import locations, loop, safety
+from swarm_agent.model.backup.proofs import ProofRun, ProofState
 from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.image.image_copies import (
     LOCAL,
@@ -255,6 +256,19 @@ async def test_only_storage_hosts_and_hosts_of_tasks_get_a_ticket(world):
         await routes.offer("c", ImageRequest(reference=APP, spare=True))
     await world.create(Task(id="t", node_id="c", spec=spec(APP).task_template))
     assert [it.node_id for it in (await routes.offer("c", ImageRequest(reference=APP))).sources] == ["a", "b"]
+
+
+async def test_a_host_gets_the_images_of_a_service_only_while_it_proves_its_backup(world):
+    await world.found()
+    await world.settle()
+    routes, content = ImageCalls(SimpleNamespace(store=world.store), None), f"swarm-content/s:1@{OTHER}"
+    await world.create(Service(id="proven", spec=replace(spec(APP, content), name="s_db")))
+    await world.create(ProofState(id="volume", run=ProofRun(node_id="c", service_id="proven")))
+    assert [it.node_id for it in (await routes.offer("c", ImageRequest(reference=APP))).sources] == ["a", "b"]
+    await routes.offer("c", ImageRequest(reference=content, done=True))
+    await world.store.update(lambda tx: tx.update(replace(tx.get(ProofState, "volume"), run=None)))
+    with pytest.raises(Forbidden):
+        await routes.offer("c", ImageRequest(reference=APP))
 
 
 async def test_the_removal_of_the_only_holder_waits_for_a_copy(world):

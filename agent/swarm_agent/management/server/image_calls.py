@@ -1,8 +1,8 @@
 """POST /v1/image on the leader: a member asks where it can get an image.
 
-A node gets a ticket only for images that its tasks need, now or after a volume's move, or that a manager has ordered
-for it (`ImageCalls.order`), or that a deployment has announced (`ImageCalls.announce`), or of which it must
-keep a spare.
+A node gets a ticket only for images that its tasks need, now or after a volume's move, or that its proof of a backup
+needs, or that a manager has ordered for it (`ImageCalls.order`), or that a deployment has announced
+(`ImageCalls.announce`), or of which it must keep a spare.
 
 The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. Only
 managers, or two nodes that agree, can resolve a tag or registry digest. So no single worker can inject an image.
@@ -28,6 +28,7 @@ from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.manager.images import locations
 from swarm_agent.manager.volumes.orders import images_for
+from swarm_agent.model.backup.proofs import ProofState
 from swarm_agent.model.errors import FailedPrecondition, Forbidden
 from swarm_agent.model.image.image_copies import ImageRecord
 from swarm_agent.model.image.images import SHARING, ImageOffer, ImageRequest
@@ -241,7 +242,10 @@ class ImageCalls:
 
 
 def _is_needed(view: Reader, node_id: str, reference: str) -> bool:
-    specs = (task.spec for task in view.find(Task, node_id=node_id) if not task.status.state.is_terminal)
+    specs = [task.spec for task in view.find(Task, node_id=node_id) if not task.status.state.is_terminal]
+    for proof in view.find(ProofState, node_id=node_id):
+        if proof.run is not None and (service := view.get(Service, proof.run.service_id)) is not None:
+            specs.append(service.spec.task_template)
     images = [image for spec in specs for image in images_of(spec)] + [it.image for it in images_for(view, node_id)]
     return reference in map(image_reference, images)
 

@@ -108,13 +108,14 @@ def hosts(found: list[dict[str, Any]]) -> TextTable:
 
 def images(found: list[dict[str, Any]]) -> TextTable:
     """All images with their hosts."""
-    rows: dict[tuple[str, str, int], list[str]] = {}
+    rows: dict[tuple[str, str], list[dict[str, Any]]] = {}
     for one in found:
         for tag in one["Tags"] or (["<none>"] if one.get("ID") else []):
-            rows.setdefault((tag, one["ID"], one["Size"]), []).append(one["Hostname"])
+            rows.setdefault((tag, one["ID"]), []).append(one)
     table = TextTable("IMAGE", "IMAGE ID", "SIZE", "HOSTS")
-    for (tag, image, amount), names in sorted(rows.items()):
-        table.add_row(tag, short(image), size(amount), ", ".join(sorted(names)))
+    for (tag, image), reports in sorted(rows.items()):
+        amount = max(one["Size"] for one in reports)  # engines count the same image differently
+        table.add_row(tag, short(image), size(amount), ", ".join(sorted(one["Hostname"] for one in reports)))
     for one in found:
         if one.get("Error"):
             table.add_row("", "", "", f"{one['Hostname']}: {one['Error']}")

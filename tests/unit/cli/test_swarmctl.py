@@ -238,3 +238,10 @@ def test_a_manager_shows_the_cluster_without_its_engine(agent, capsys, monkeypat
     main(["--socket", str(agent), "status"])
     printed = capsys.readouterr().out
     assert "cannot ask its engine" in printed and "whoami:1" in printed
+
+
+def test_an_image_has_one_row_although_the_engines_give_it_different_sizes() -> None:
+    found = [
+        {"Hostname": name, "Tags": ["app:1"], "ID": "sha256:1", "Size": size} for name, size in (("a", 5), ("b", 9))
+    ]
+    assert [row.split()[-2:] for row in str(image.images(found)).splitlines()[1:]] == [["a,", "b"]]

@@ -84,7 +84,8 @@ def access(view: Reader, plan: BackupPlan, name: str) -> Access:
 def _secret(view: Reader, label: str, name: str) -> bytes:
     secret = view.by_name(Secret, name)
     if secret is None:
-        raise ValueError(f"label {label} names a secret that does not exist; create it with `swarm secret create`")
+        remedy = "correct the name, declare it under `secrets` in the compose file, or run `swarm secret create`"
+        raise ValueError(f"label {label} names a secret that does not exist; {remedy}")
     return base64.b64decode(secret.spec.data)
 
 

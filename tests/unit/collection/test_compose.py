@@ -554,3 +554,11 @@ def test_a_build_follows_its_base(folder, recipe, more):
     first = digests()
     folder.write("base/new", "x")
     assert first.isdisjoint(digests())
+
+
+@pytest.mark.parametrize(("ignored", "is_warned"), [("", True), ("keys", False), ("**/*.pem", False)])
+def test_the_file_of_a_secret_in_a_build_context_gets_a_warning(folder, ignored, is_warned):
+    for name, text in {"app/Dockerfile": "FROM alpine", "app/keys/a.pem": "x", "app/.dockerignore": ignored}.items():
+        folder.write(name, text)
+    folder.compose("services: {web: {build: app}}\nsecrets: {a: {file: app/keys/a.pem}, b: {file: password}}")
+    assert ["keys/a.pem; list" in it for it in folder.warnings] == [True] * is_warned

@@ -70,9 +70,17 @@ def build_of(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
         except re.error as error:
             raise build.error(f".dockerignore has an invalid pattern: {error}") from None
         arguments += [f"--file={context.dockerfile}", "-"]
+        _warn_about_secrets(service["build"], context, objects)
     digest = hashlib.sha256(json.dumps([content, arguments]).encode()).hexdigest()[:16]
     local = build["secrets"] or build["ssh"] or None
     return Build(digest, arguments, context, local, environment, _needs(context, arguments), tuple(unfetched))
+
+
+def _warn_about_secrets(build: Node, context: Context, objects: Objects) -> None:
+    files = filter(None, (entry.get("file", "") for _key, entry in objects.project.document["secrets"].items()))
+    relative = {os.path.relpath(file, context.folder) for file in files}
+    if sent := ", ".join(sorted(relative.intersection(context.paths))):
+        objects.findings.warn(build, f"the build can copy secrets into the image: {sent}; list them in .dockerignore")
 
 
 def _needs(context: Context | None, arguments: list[str]) -> tuple[str, ...]:

@@ -104,12 +104,21 @@ def _cause(error: ClientError) -> str:
     return f"{error.call}: {error.cause}" if error.call and not is_refusal else str(error.cause)
 
 
+def _remind(options: argparse.Namespace, output: Output) -> None:
+    """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
+    chosen = {"--cluster": options.cluster, "-p": options.project_name}
+    if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):
+        output.aside(f"       A command that is named here may need {given} too.")
+
+
 def _run(options: argparse.Namespace, output: Output) -> int:
     try:
         with Session(options, output) as session:
             code = session.call(options.run)
     except ClientError as error:
         output.error(_cause(error), error.remedy)
+        if "`swarm " in f"{error.cause} {error.remedy}":
+            _remind(options, output)
         return FAILED
     except ValueError as error:
         output.error(str(error))

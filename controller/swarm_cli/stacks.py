@@ -8,6 +8,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.scaling i
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import NAMESPACE
 
+from swarm_agent.cli.task_counts import running_counts
+
 from .arguments import Commands, add_format, add_verb
 from .output import Output
 
@@ -22,9 +24,11 @@ def add_commands(commands: Commands) -> None:
 def ls(client: Client, output: Output, quiet: bool, form: str) -> None:
     """List the stacks that have services, with their running and their wanted tasks. `swarm ps -p NAME` shows one."""
     stacks: dict[str, list[Json]] = {}
-    for service in client.get("/services", status=True):
+    services = client.get("/services", status=True)
+    running = running_counts(services, client.get("/nodes"), lambda filters: client.get("/tasks", filters=filters))
+    for service, count in zip(services, running, strict=True):
         if name := labels_of(service).get(NAMESPACE):
-            stacks.setdefault(name, []).append(service)
+            stacks.setdefault(name, []).append({**service, "Running": count})
     rows = [_row(name, stacks[name]) for name in sorted(stacks)]
     if quiet:
         for row in rows:
@@ -41,7 +45,7 @@ def _row(name: str, services: list[Json]) -> Json:
     return {
         "Name": name,
         "Services": len(services),
-        "Running": sum(read(service, "ServiceStatus.RunningTasks") or 0 for service in lasting),
+        "Running": sum(service["Running"] for service in lasting),
         "Desired": sum(read(service, "ServiceStatus.DesiredTasks") or 0 for service in lasting),
         "Stopped": sorted(spec["Name"].removeprefix(f"{name}_") for spec in specs if replicas_of(spec) == 0),
     }

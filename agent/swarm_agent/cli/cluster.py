@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from json import dumps
 from typing import Any
 from urllib.parse import quote
 
@@ -19,6 +20,7 @@ from .encryption import show_encryption
 from .losses import show_losses
 from .problems import ERROR, WARNING, ProblemList, read_problems, require_none, show_problems
 from .table import TextTable
+from .task_counts import running_counts
 from .verbs import Commands, add_json, add_verb
 
 NODES = 20  # maximum number of nodes that `explain` shows
@@ -137,10 +139,13 @@ def nodes_table(agent: Agent) -> TextTable:
 def services_table(agent: Agent) -> TextTable:
     """A table of all services with their task counts and update status."""
     table = TextTable("SERVICE", "MODE", "RUNNING", "IMAGE", "UPDATE")
-    for service in sorted(agent.json("/v1.41/services?status=true"), key=lambda service: service["Spec"]["Name"]):
+    services = sorted(agent.json("/v1.41/services?status=true"), key=lambda service: service["Spec"]["Name"])
+    nodes = agent.json("/nodes")
+    running = running_counts(services, nodes, lambda filters: agent.json(f"/tasks?filters={quote(dumps(filters))}"))
+    for service, count in zip(services, running, strict=True):
         spec, status = service["Spec"], service.get("ServiceStatus", {})
         mode = next(iter(spec["Mode"]), "")
-        counts = f"{status.get('RunningTasks', 0)}/{status.get('DesiredTasks', 0)}"
+        counts = f"{count}/{status.get('DesiredTasks', 0)}"
         image = short_image(spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""))
         update = service.get("UpdateStatus", {})
         progress = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)

@@ -47,7 +47,8 @@ def drain(name: str, timeout: int | None, options: argparse.Namespace, output: O
         name, shown = _set(
             operation, name, "drain", swarm_drain_timeout=timeout, swarm_drop_writes=options.drop_writes or None
         )
-    output.heading(f"{shown} is drained. To undo it, run: swarm host activate {name}")
+    command = f"swarm --cluster {options.cluster}" if options.cluster else "swarm"
+    output.heading(f"{shown} is drained. To undo it, run: {command} host activate {name}")
 
 
 def activate(name: str, timeout: int | None, options: argparse.Namespace, output: Output) -> None:

@@ -57,12 +57,18 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
         path = remote["path"]
         output.warn(check_target(task, options.source, path) if target else check_source(task, path))
     flags = [*["--archive"] * options.archive, *["--follow-link"] * options.follow_link]
+    codes = []
     for task in tasks:
         output.aside(f"{'To' if target else 'From'} {stack.label(service, task)} on {stack.host(task)}, {stack}")
         inside = f"{task['ID']}:{remote['path']}"
         sides = [options.source, inside] if target else [inside, options.target]
-        if code := run_docker(stack.manager, ["cp", *flags, "--", *sides]):
+        code = run_docker(stack.manager, ["cp", *flags, "--", *sides])
+        codes.append((stack.label(service, task), code))  # during an update, two tasks have one name
+        if code > 128 or len(tasks) == 1:  # a signal has ended it, or the CLI has said all
             return code
+    if failed := [name for name, code in codes if code]:
+        reached = ", ".join(name for name, code in codes if not code)
+        raise ClientError(f"the copy failed for {', '.join(failed)}; it reached {reached or 'no replica'}")
     return 0
 
 

@@ -37,4 +37,4 @@ def start(session: Session, output: Output, services: list[str]) -> None:
     if unknown and (named or not scaling.deployed):
         raise ClientError("\n".join([*advice, "nothing was changed"]))
     scaling.run("Starting", {short: count for short, count in counts.items() if count})
-    output.warn(advice)
+    output.diff(advice)

@@ -29,7 +29,10 @@ def stop(session: Session, output: Output, services: list[str], drop_writes: boo
     """
     scaling = Scaling(session)
     state = scaling.state
-    chosen = scaling.named(services) or active(state)
+    named, running = scaling.named(services), active(state)
+    chosen = [short for short in named or running if short in running]
+    for short in (it for it in named if it not in running):  # with 0 replicas, the next deployment would run it again
+        output.line(f"{short} has ended, and stays as it is")
     unable = [short for short in chosen if replicas_of(state.spec(short)) is None]
     if unable and not services and (able := [short for short in chosen if short not in unable]):
         raise ClientError(

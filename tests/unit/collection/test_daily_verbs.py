@@ -13,6 +13,8 @@ from swarm_agent.model.objects import Endpoint, Secret, Service, Task, TaskStatu
 from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volumes import Volume
+from swarm_cli.project import cp
+from tests.unit.api.kit import make_node
 
 from .test_history import shop  # noqa: F401
 from .test_verbs_with_key import change_grant, ci  # noqa: F401
@@ -100,6 +102,50 @@ async def test_services_that_were_deployed_with_one_volume_start_again(cli):
     for line in ("stop", "start web", "start worker"):
         await cli(line)
     assert replicas(cli, "web", "worker") == [1, 1]
+
+
+async def add_task(cli, name, state, node_id="", slot=1):
+    service = cli.door.store.view().by_name(Service, f"shop_{name}")
+    task = Task(
+        id=f"{name}{slot}",
+        service_id=service.id,
+        node_id=node_id,
+        slot=slot,
+        spec=service.spec.task_template,
+        labels={"com.docker.stack.namespace": "shop"},
+        status=TaskStatus(state=state),
+        desired_state=TaskState.RUNNING,
+    )
+    await cli.door.store.update(lambda tx: tx.create(task))
+
+
+async def test_a_task_on_a_host_that_is_down_does_not_count_as_running(cli):
+    await cli.deploy(1)
+    lost = make_node("node00000000000000000000b", "second", state="down")
+    await cli.door.store.update(lambda tx: tx.create(lost))
+    await add_task(cli, "web", TaskState.RUNNING, lost.id)
+    assert "0/1" in await cli("ls") and "0/1" in await cli("status")
+
+
+async def test_stop_leaves_finished_work_alone_so_that_no_deployment_repeats_it(cli):
+    await cli.deploy(1, {"once": {"image": "once", "restart": "no"}})
+    assert "once has ended" in await cli("stop once") and replicas(cli, "once", "web") == [1, 1]
+
+
+async def test_advice_reminds_of_the_option_that_chose_the_stack(cli):
+    await cli.deploy(1, scale=0)
+    assert "-p shop" in await cli("-p shop start web", code=1)
+    assert "-p shop" not in await cli("start web", code=1) + await cli("-p shop start typo", code=1)
+    assert "warning" not in await cli("start")
+
+
+async def test_cp_goes_on_after_a_failure_and_names_the_replica(cli, monkeypatch):
+    await cli.deploy(1, scale=3)
+    for slot in (1, 2, 3):
+        await add_task(cli, "web", TaskState.RUNNING, slot=slot)
+    monkeypatch.setattr(cp, "run_docker", lambda _manager, words: int(words[-1].startswith("web2:")))
+    assert "failed for web.2; it reached web.1, web.3" in await cli("cp key web:/tmp", code=1)
+    assert "in memory" in await cli("cp key web:/dev/shm", code=1)
 
 
 async def test_a_restart_does_not_pass_for_a_start(cli):

@@ -86,7 +86,8 @@ async def test_a_host_is_drained_and_activated_without_ansible(user, name):
 
 async def test_a_host_whose_name_is_another_hostname_is_asked_for_its_node(user, monkeypatch):
     monkeypatch.setattr(availability, "_own_id", lambda _operation, _server: SECOND)
-    assert "third (node second) is drained. To undo it, run: swarm host activate third" in await user.run("drain third")
+    said = await user.run("drain third")
+    assert "third (node second) is drained. To undo it, run: swarm --cluster live host activate third" in said
     assert await user.drained() == ["second"]
 
 

@@ -191,6 +191,8 @@ def _await_arrival(agent: Agent, console: Console, volume: VolumeInfo) -> None:
     group = _moved_with(agent, volume)
     for other in (it for it in group if it.state == VolumeState.ARRIVING):
         settled(agent, other.name, other.generation)
+    for other in (it for it in group if it.name != volume.name):
+        console.print(f"volume {other.name} has moved too, because volumes that share a task stay together")
     console.print(done)
     for it in (it for it in group if it.backup_warning):
         console.print(f"warning: volume {it.name}: {it.backup_warning}")

@@ -29,7 +29,12 @@ from .pulse import Pulse
 from .report import Report, Result
 from .server import Server
 
-_FINAL = ("runs and is in the cluster", "has come back, so it is not replaced", "these servers are in a cluster")
+_FINAL = (
+    "runs and is in the cluster",
+    "has come back, so it is not replaced",
+    "these servers are in a cluster",
+    "To accept that, add",
+)
 """Refusals that name another command. A second run would not help."""
 
 

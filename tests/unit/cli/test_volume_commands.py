@@ -66,7 +66,8 @@ def test_a_move_shows_progress_and_outlasts_a_leader_change():
 def test_a_move_waits_for_the_other_volumes_and_all_their_tasks():
     other = replace(MOVED, name="wal")
     arrival = MOVING, MOVED, MOVED, [MOVED, replace(other, state="arriving"), replace(READY, name="stranger")], other
-    assert run("move db host2", *arrival, RUNNING, waits("starting"), RUNNING, RUNNING).endswith("db is on host2")
+    said = run("move db host2", *arrival, RUNNING, waits("starting"), RUNNING, RUNNING)
+    assert said.endswith("wal has moved too, because volumes that share a task stay together volume db is on host2")
 
 
 def test_a_wait_that_was_shown_ends_with_a_last_line(monkeypatch):

@@ -70,7 +70,8 @@ def test_the_next_deployment_replaces_no_container(lab, notes):
     before = containers(lab)
     notes.project.deploy()
     assert containers(lab) == before
-    assert notes.project.type("swarm history").count("succeeded") == 3
+    rows = notes.project.type("swarm history").splitlines()[1:4]
+    assert [row.split()[0] for row in rows if "succeeded" in row] == ["1", "2", "3"]
 
 
 def test_a_file_that_a_task_wrote_under_the_release_is_not_dropped_unasked(lab, notes):

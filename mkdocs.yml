@@ -25,6 +25,9 @@ theme:
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey}
 extra_css: [site.css]
 
+plugins:
+  - search: {separator: '[\s\-.,:=/()`"]+'}  # so that `hsts` finds the label swarm.http.hsts
+
 markdown_extensions:
   - toc: {permalink: true, toc_depth: 3}
   - sane_lists

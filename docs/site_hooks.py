@@ -12,11 +12,22 @@ from pathlib import Path
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files, InclusionLevel
+from mkdocs.structure.pages import Page
 
 DOCS = Path(__file__).resolve().parent
 ROOT = DOCS.parent
 RELATIVE_LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
 CODE_BLOCK_OR_LIST_ITEM = re.compile(r"^(`{3,})(?s:.*?)^\1$|^(?P<marker>- |\d\. ).*(?:\n+  .*)+", re.MULTILINE)
+SEARCH_WEIGHTS = {
+    "how-to": 4,
+    "start": 2,
+    "concepts": 2,
+    "ansible": 0.3,
+    "design": 0.01,
+    "benchmarks": 0.01,
+    "repository": 0.01,
+}
+"""By folder. A word in a heading counts a thousand times, so the pages for maintainers need a very small weight."""
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
@@ -40,8 +51,10 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     return files
 
 
-def on_page_markdown(markdown: str, **_context: object) -> str:
-    """Indent the content of list items by four spaces. MkDocs needs that, while GitHub takes the marker's width."""
+def on_page_markdown(markdown: str, page: Page, **_context: object) -> str:
+    """Give the page its weight in the search, and indent the content of list items by four spaces. MkDocs needs that,
+    while GitHub takes the marker's width."""
+    page.meta["search"] = {"boost": SEARCH_WEIGHTS.get(page.file.src_uri.partition("/")[0], 1)}
 
     def indented(block: re.Match[str]) -> str:
         if not block["marker"]:

@@ -216,7 +216,7 @@ def manager_warning(count):
         return "No host is in the group managers; a cluster needs one."
     if count % 2 == 0:
         return (
-            f"{count} managers tolerate no more failures than {count - 1}: {(count - 1) // 2}. "
-            f"Use an odd number: {count - 1} or {count + 1}."
+            f"{count} managers lose their quorum when {count // 2} of them {'fails' if count == 2 else 'fail'}, so "
+            f"they are no safer than {count - 1}. Use an odd number: {count - 1} or {count + 1}."
         )
     return ""

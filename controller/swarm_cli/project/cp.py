@@ -25,7 +25,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("source", metavar="SOURCE", help="SERVICE:PATH, or a path on this machine")
     parser.add_argument("target", metavar="TARGET", help="the other of the two; - is a tar stream")
     parser.add_argument("--index", type=positive, metavar="N", help="only this replica")
-    parser.add_argument("-a", "--archive", action="store_true", help="keep the files' owners")
+    parser.add_argument("-a", "--archive", action="store_true", help="as in docker cp: a task's user owns what it gets")
     parser.add_argument("-L", "--follow-link", action="store_true", help="follow a symbolic link in SOURCE")
 
 
@@ -46,7 +46,8 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
         raise ClientError(f"{remote[0]} lacks a path", remedy=f"write one after the colon, as in {remote[0]}/tmp")
     stack = Stack(session)
     if stack.manager.uses_key:
-        caller.require_administrator(stack.client, "`swarm cp`")
+        remedy = "use a pipe, as in `swarm exec SERVICE cat PATH > FILE`"
+        caller.require_administrator(stack.client, "`swarm cp`", remedy)
     [service] = stack.services([remote["service"]], runs=True)
     tasks = [stack.running_task(service, options.index)]
     if target and not options.index:

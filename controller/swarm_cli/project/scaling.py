@@ -54,16 +54,26 @@ class Scaling:
         self._check(plan, drop_writes)
         self._output.diff(plan_lines(plan))
         self._output.warn(plan.warnings)
-        for short in (it for it in reversed(plan.needs) if not counts[it]):  # each before what it depends on
-            if change := plan.services.get(short):
-                self._changing.send(change)
-            if self._await_surplus(short, 0):
-                self._output.line(f"{short} is stopped")
+        self._stop(plan, [short for short in plan.needs if not counts[short]])
         running = {short: needs for short, needs in plan.needs.items() if counts[short]}
         changes = [change for short, change in plan.services.items() if short in running]
         self._changing.apply(replace(plan, changes=list(changes), needs=running))
         for change in filter(_shrinks, changes):
             self._await_surplus(change.short, counts[change.short])
+
+    def _stop(self, plan: Plan, due: list[str]) -> None:
+        """`due` is in the order of the starts, so each service ends before what it depends on."""
+        try:
+            while due:
+                short = due.pop()
+                if change := plan.services.get(short):
+                    self._changing.send(change)
+                if self._await_surplus(short, 0):
+                    self._output.line(f"{short} is stopped")
+        except ClientError as error:
+            if left := ", ".join(sorted(short for short in due if short in plan.services)):
+                raise ClientError(f"{error}\nnot stopped: {left}", remedy="run the command again") from None
+            raise
 
     def _check(self, plan: Plan, drop_writes: bool) -> None:
         shrinking = [change.current for change in plan.services.values() if change.current and _shrinks(change)]
@@ -72,8 +82,9 @@ class Scaling:
             plan.refusals
             or self._changing.check_writes(plan, drop_writes)
             or [f"{text}. To go on without it, add --drop-writes." for text in losses if not drop_writes]
-            or refusals_of(self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
         )
+        if not refusals and any(change.after["replicas"] for change in plan.services.values()):  # a broken one may stop
+            refusals = refusals_of(self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
         if refusals:
             raise ClientError("\n".join([*refusals, "nothing was changed"]))
         plan.warnings += losses

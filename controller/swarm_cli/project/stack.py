@@ -65,7 +65,7 @@ class Stack:
         found = {self.short(it): it for it in self.listed(runs)}
         if not found:
             caller.require_stack(self.client, self.name)
-            raise ClientError(f"there is no {self}; `swarm deploy` creates it")
+            raise ClientError(f"there is no {self}; `swarm ls` lists the stacks, and `swarm deploy` creates one")
         for name in (it for it in names if it.replace(".", "-") not in found):
             raise ClientError(f"{self} has no service {name}; it has {', '.join(found)}")
         return [found[name.replace(".", "-")] for name in dict.fromkeys(names or found)]

@@ -5,6 +5,7 @@ import json
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, Status, Watch
+from ansible_collections.swarm.cluster.plugins.module_utils.repositories import limited_to
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
@@ -83,6 +84,13 @@ async def test_a_commit_without_changes_still_stops_the_one_that_it_reverts(team
     await team.deploy("c")
     assert "no changes" in await team.deploy("revert")
     assert CERTAIN in await team.deploy("d", code=1)
+
+
+async def test_a_deployment_of_some_services_finds_its_commit_in_the_history(team, monkeypatch):
+    for tag in "ab":
+        await team.deploy(tag)
+    monkeypatch.setattr("swarm_cli.project.deploy.limited_to", lambda origin, _: limited_to(origin, ["web"]))
+    assert "`swarm rollback 1`" in await team.deploy("a", code=1)
 
 
 async def test_a_rollback_changes_which_commit_runs(team):

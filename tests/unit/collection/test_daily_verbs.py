@@ -148,6 +148,25 @@ async def test_cp_goes_on_after_a_failure_and_names_the_replica(cli, monkeypatch
     assert "in memory" in await cli("cp key web:/dev/shm", code=1)
 
 
+async def test_a_stop_that_times_out_names_the_services_that_still_run(cli):
+    await cli.deploy(1, {"db": {"image": "db"}}, depends_on=["db"])
+    await add_task(cli, "web", TaskState.STARTING)
+    assert "not stopped: db" in await cli("stop --timeout 1", code=1)
+
+
+async def test_a_stop_does_not_judge_the_rest_of_the_spec(cli, monkeypatch):
+    await cli.deploy(1)
+    monkeypatch.setattr("swarm_cli.project.scaling.refusals_of", lambda *_: ["bad mount"])
+    await cli("stop")
+    assert "bad mount" in await cli("start", code=1)
+
+
+async def test_scale_says_that_a_new_replica_gets_an_empty_volume(cli):
+    await cli.deploy(1, volumes=["/cache"])
+    assert "starts with an empty /cache" in await cli("scale web=2")
+    assert "empty" not in await cli("scale web=1")
+
+
 async def test_a_restart_does_not_pass_for_a_start(cli):
     await cli.deploy(1, {"db": {"image": "db"}})
     await cli("stop web")

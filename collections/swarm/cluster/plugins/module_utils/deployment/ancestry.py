@@ -65,7 +65,8 @@ def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> li
     if options.allow_older:
         plan.warnings.append(finding)
         return []
-    kept = [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] == origin["Commit"]]
+    same = (origin["Commit"], ours) if is_partial(origin) else (origin["Commit"],)
+    kept = [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]
     back = f"deploy with {ALLOW_OLDER}; `swarm rollback` cannot restore this one, which the history does not keep"
     if kept:
         back = f"run `swarm rollback {kept[-1]}`, or deploy with {ALLOW_OLDER}"

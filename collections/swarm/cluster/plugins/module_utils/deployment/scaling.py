@@ -83,6 +83,7 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
             )
             if count > max(present, replicas_of(deployed.get(short)) or 0, 1):
                 plan.refusals += _second_writers(short, spec)
+                plan.warnings += _empty_volumes(short, spec, count, state)
     stopped = {short for short, spec in specs.items() if counts.get(short, replicas_of(spec)) == 0}
     running = {short: specs[short] for short in {*active(state), *counts} - stopped}
     for short in (it for it, change in plan.services.items() if not change.before["replicas"]):
@@ -106,6 +107,14 @@ def _second_writers(short: str, spec: Json) -> Iterator[str]:
         source = mount.get("Source", "")
         if mount.get("Type") == "volume" and source and not mount.get("ReadOnly") and not SLOT.search(source):
             yield f"{short} writes to volume {source}; for more replicas, set them in the compose file and deploy"
+
+
+def _empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[str]:
+    known = {volume["Name"] for volume in state.volumes}
+    for mount in (it for it in mounts_in(spec) if it.get("Type") == "volume"):
+        source = mount.get("Source", "")
+        if SLOT.search(source) and SLOT.sub(str(count), source) not in known:
+            yield f"each replica of {short} has its own volume, so a new one starts with an empty {mount['Target']}"
 
 
 def _other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[str]:

@@ -144,3 +144,16 @@ def test_a_worker_replaces_the_only_manager_and_a_recovery_names_a_lost_image(la
     assert failed.code == 1 and "lostdata: recovered on host2" in failed.out and "/gone" in failed.err, failed
     second.docker("service update --detach --no-resolve-image --image alpine db")
     eventually(lambda: rows(second) == ["rows"], WAIT)
+
+
+def test_a_proof_gets_an_image_that_no_registry_has_from_another_host(lab, first):
+    first.engine("build --tag proved -", stdin="FROM alpine\nRUN touch /built\n")
+    try:
+        command = "--label-add=swarm.backup.verify_command=test -f /built && grep rows /data/file"
+        first.docker("service", "update", "--no-resolve-image", "--image=proved", command, "db", timeout=120)
+        lacking = next(host for host in lab if not host.engine("images --quiet proved").out)
+        first.docker(f"node update --label-add data=yes {lacking.name}")
+        assert "checked" in ctl(first, f"volume verify lostdata --node {lacking.name}").out
+    finally:
+        for host in lab:
+            host.engine("rmi --force proved", check=False)

@@ -105,7 +105,8 @@ def test_a_rollback_to_the_release_keeps_the_folder_that_has_become_a_volume(not
     assert read(notes, "/conf/setting", "/data/file", "/www/upload") == ["first", "late", "kept"]
 
 
-def test_the_backups_of_the_release_are_restored(notes):
+def test_the_backups_of_the_release_are_proved_and_restored(notes):
+    assert "healthy" in notes.project.type("swarm volume verify notes_data")
     notes.project.type("swarm volume restore notes_data --yes")
     eventually(lambda: notes.records() == ["from the release"], 120)
     notes.project.type("swarm volume restore notes.data --yes")

@@ -164,6 +164,13 @@ def add_state_backup(manager):
         manager.exec(f"{state} set --repository cluster --password state-password", timeout=240)
 
 
+def add_proof(manager):
+    """A proof of the volume's backup. Releases before 0.7 lack the command."""
+    verify = f"{program('swarm_agent.cli.main')} volume verify"
+    if manager.exec(f"{verify} --help", check=False).code == 0:
+        manager.exec(f"{verify} ledger", timeout=240)
+
+
 def add_offsite_copy(manager, stack):
     """A copy on an S3 server that runs until `stack` closes. Releases before 0.7 lack the command."""
     offsite = f"{program('swarm_agent.cli.main')} offsite"
@@ -200,6 +207,7 @@ def record(commit, lab):
         add_access_key(manager)
         add_receiver(manager)
         add_state_backup(manager)
+        add_proof(manager)
         add_offsite_copy(manager, stack)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)

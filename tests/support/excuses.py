@@ -13,6 +13,7 @@ LIMITS = {"drain": 90, "cut_link": 90, "cut_host": 120, "kill": 150, "kill_durin
 
 NOTICE = 45  # seconds in which all routers must have given up the tasks of a lost host
 GOSSIP = 5  # seconds after the leader in which the other routers learn that a host is lost
+RULES_BACK = 5  # seconds in which an agent must have written its firewall rules again
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,11 @@ def for_hung_engine(begun, recovered, *, has_database):
     """Routers may send requests to a task that has died unseen, or that the engine's restart ends."""
     ended = min(recovered, begun + LIMITS["engine"])
     return [Excuse(begun, ended, outcome) for outcome in (NO_ANSWER, *[NO_DATABASE] * has_database)]
+
+
+def for_flush(begun):
+    """A task may not reach the database's VIP until the agent has written its rules again."""
+    return [Excuse(begun, begun + RULES_BACK, NO_DATABASE)]
 
 
 def for_ignored_host(begun, recovered):

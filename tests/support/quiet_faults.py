@@ -93,7 +93,7 @@ class QuietFaults(Faults):
             self.first.docker("service rm fresh")
             eventually(lambda: self.first.docker("network rm fresh"), WAIT)
             assert "firewall rules" in error and "iptables" not in error, error
-        return excuses.for_hung_engine(begun, self.settle(), has_database=has_database)
+        return [*excuses.for_flush(begun), *excuses.for_hung_engine(begun, self.settle(), has_database=has_database)]
 
     def lose_link(self):
         return self._break_path("link", path_faults.drop_all)

@@ -151,9 +151,10 @@ def test_a_proof_gets_an_image_that_no_registry_has_from_another_host(lab, first
     try:
         command = "--label-add=swarm.backup.verify_command=test -f /built && grep rows /data/file"
         first.docker("service", "update", "--no-resolve-image", "--image=proved", command, "db", timeout=120)
-        lacking = next(host for host in lab if not host.engine("images --quiet proved").out)
-        first.docker(f"node update --label-add data=yes {lacking.name}")
-        assert "checked" in ctl(first, f"volume verify lostdata --node {lacking.name}").out
+        (peer,) = eventually(lambda: backup_hosts(first, "volume backups lostdata") - {"host1"})
+        assert not lab.host(peer).engine("images --quiet proved").out
+        first.docker(f"node update --label-add data=yes {peer}")
+        assert "checked" in ctl(first, f"volume verify lostdata --node {peer}").out
     finally:
         for host in lab:
             host.engine("rmi --force proved", check=False)

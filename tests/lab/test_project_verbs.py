@@ -100,7 +100,7 @@ def test_stop_start_and_scale_keep_the_data_and_the_history(shop):
 
 
 def test_cp_reaches_every_replica_on_another_host(shop):
-    shop.type("swarm cp key web.app:/tmp/copy && swarm cp --index 2 web.app:/tmp/copy back && cmp key back")
+    shop.type("swarm cp key web.app:/tmp/copy && swarm cp --index 2 web.app:/tmp/copy copy && cmp key copy")
     assert shop.type("swarm exec --index 1 web.app cat /tmp/copy") == "open sesame"
     assert "missing" in shop.type("swarm cp web.app:/missing .", code=1)
 

@@ -241,7 +241,8 @@ def test_folders_last_through_an_import_a_prune_a_drain_a_reboot_a_rename_and_a_
     # The plan's command for the import works as it is printed.
     [advice] = [line for line in site.deploy("--dry-run").splitlines() if "To import them" in line]
     command = f"{sys.executable} -m swarm_cli {advice.partition('run: swarm ')[2]} --yes --node {owner.name}"
-    deploying.RemoteProject(manager, site.folder, site.variables).type(command)
+    shell = deploying.RemoteProject(manager, site.folder, site.variables)
+    shell.type(command)
     site.deploy()
     site.inside("app", "printf b > /up/new; echo draft > /www/draft")
 
@@ -252,7 +253,8 @@ def test_folders_last_through_an_import_a_prune_a_drain_a_reboot_a_rename_and_a_
     play("playbooks/services.yml", "-e", json.dumps({"swarm_services_stacks": [stack]}))
     output = site.deploy()
     assert "no changes" in output and site.inside("app", look) == ["ab2"]
-    manager.docker(re.search(r"`docker (cp \w+:/www/draft \.)`", output)[1], cwd=site.folder)
+    saving = re.search(r"`swarm (docker cp \w+:/www/draft \.)`", output)[1]
+    shell.type(f"{sys.executable} -m swarm_cli {saving}")
     assert (site.folder / "draft").read_text() == "draft\n"
 
     # Afterwards only the task's own host has the content.

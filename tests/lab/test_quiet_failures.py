@@ -25,6 +25,7 @@ def faults(lab, tmp_path_factory):
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_failure_is_named_and_loses_no_record(faults, name):
+    faults.settle()  # a test that failed may have left a task restarting
     known = len(faults.writers.requests)
     excuses = getattr(faults, name)()
     faults.settle()

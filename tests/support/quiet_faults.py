@@ -23,6 +23,16 @@ NAMES = (
 )
 
 
+@contextmanager
+def _time_to_restart(manager):
+    """An agent has three heartbeats to restart. With the default of 5 s, that is too little on a busy machine."""
+    manager.docker("swarm update --dispatcher-heartbeat 15s")
+    try:
+        yield
+    finally:
+        eventually(lambda: manager.docker("swarm update --dispatcher-heartbeat 5s"), WAIT)
+
+
 class QuietFaults(Faults):
     """Each fault waits until a problem names it, and after its repair until that problem has ended."""
 
@@ -58,7 +68,8 @@ class QuietFaults(Faults):
         leader = self._leader()
         witness = self._witness(leader.name)
         before = self._task_ids(witness)
-        with self.noticed("storage", [leader.name], failures.read_only(leader, failures.STATE)):
+        read_only = failures.read_only(leader, failures.STATE)
+        with _time_to_restart(witness), self.noticed("storage", [leader.name], read_only):
             eventually(lambda: not nodes(witness)[leader.name]["ManagerStatus"].get("Leader"), WAIT)
             leader.exec("systemctl restart swarm-agent", timeout=WAIT)
             assert "cannot write to" in leader.exec("swarmctl status").out

@@ -99,7 +99,7 @@ def test_an_expired_key_and_a_removed_one_are_told_so(lab, admin, ci):
     assert "expired" in ci.type(READ, code=1)
     admin.type("swarm access rm ci")
     eventually(lambda: not any(host.exec(f"cat {FILE}").out for host in lab))
-    assert "The key was removed" in ci.type(READ, code=1)
+    assert "the key was removed" in ci.type(READ, code=1)
 
 
 def test_the_file_follows_a_restart_a_demotion_and_a_promotion(lab, admin, ci):

@@ -79,6 +79,12 @@ ACCEPTED: list[tuple[str, str, str]] = [
         r"\[0\]\.Description\.(Agent: only ours|Engine\.Labels: only ours \{\"swarm\.agent\.version\": \"[^\"]+\"\}$)",
         "a node shows its agent's version",
     ),
+    (
+        r".*inspect",
+        r'\[0\]\.Description\.Engine\.Plugins: real (.*)(, .*) ours \1, \{"Type": "Network", "Name": "wireguard"\}\2$|'
+        r'out\[\d+\]: real "(Network: .*)" ours "\3, wireguard"$',
+        "a node shows that it has WireGuard",
+    ),
     (r".*source=v,target=/v", r"(?s)err.*volume v is not managed", "a volume that is not managed gets a warning"),
     (r"inspect --type task", r"\.Runtime: only ours", "Swarm leaves the runtime out of tasks, not of services"),
 ]

@@ -40,7 +40,9 @@ class Accelerator:
 
 
 HARDWARE = Accelerator("kvm", ("-accel", "kvm", "-cpu", "host"), 1)
-EMULATION = Accelerator("tcg", ("-accel", "tcg,thread=multi,tb-size=256", "-cpu", "max"), 10)
+# These features are slow in an emulator: copies byte by byte, five-level paging, memory protection and wide vectors.
+_EMULATED_CPU = "max,-erms,-fsrm,-la57,-mpx,-pku,-pks,-smap,-avx,-avx2,-fma,-f16c,-vaes"
+EMULATION = Accelerator("tcg", ("-accel", "tcg,thread=multi,tb-size=256", "-cpu", _EMULATED_CPU), 10)
 
 
 @dataclass(frozen=True, slots=True)

@@ -181,6 +181,8 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
         # QEMU 7.2 can corrupt the flags when it emulates cmpxchg16b, and the kernel's allocator then panics. Programs
         # such as HAProxy need the instruction, so only the kernel does without it.
         *(["clearcpuid=cx16"] if chosen == EMULATION else []),
+        # An emulator starts programs faster if the kernel neither clears each allocation nor moves their code.
+        *(["init_on_alloc=0", "norandmaps"] if chosen == EMULATION else []),
         # An emulated VM on a busy machine can need minutes to start a unit. systemd's default timeout is 90 seconds.
         "systemd.default_timeout_start_sec=900",
         *("systemd.show_status=auto", f"systemd.hostname={name}"),

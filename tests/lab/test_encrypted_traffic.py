@@ -260,7 +260,8 @@ def test_hosts_encrypt_behind_a_providers_nat(bed: Bed) -> None:
     second.run("ip link del eth0")
     provider = bed.machine("h2nat", second.address)
     run(f"ip -n {provider} link add inner type veth peer name eth0 netns {second.namespace}")
-    run(f"ip -n {bed.prefix}switch link set h2nat down name h2")  # the port that `Wire` watches
+    run(f"ip -n {bed.prefix}switch link set h2nat down")  # Linux 6.1 renames only a link that is already down
+    run(f"ip -n {bed.prefix}switch link set h2nat name h2")  # the port that `Wire` watches
     run(f"ip -n {bed.prefix}switch link set h2 up")
     for command in (
         "ip addr add 10.98.0.1/24 dev inner",

@@ -18,6 +18,7 @@ from tests.support.waiting import eventually
 from tests.unit.ports import free_port
 
 PORT = 8333
+VOLUME_PORT = 8334  # the default is 8080, which services of the tests publish on the same host
 ACCESS_KEY, SECRET_KEY = "backups", "s3-key-of-the-lab"
 KEYS = f"AWS_ACCESS_KEY_ID={ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n"
 HOME = "/var/lib/s3"
@@ -48,7 +49,7 @@ def server(host):
     host.exec(
         f"systemd-run --unit s3 --collect -p KillSignal=SIGKILL {HOME}/weed server -dir={HOME}/data -ip=127.0.0.1 "
         f"-master.telemetry=false -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=0 "
-        f"-s3 -s3.ip.bind={host.address} -s3.port={PORT} -s3.config={HOME}/users.json"
+        f"-volume.port={VOLUME_PORT} -s3 -s3.ip.bind={host.address} -s3.port={PORT} -s3.config={HOME}/users.json"
     )
     url = f"http://{host.address}:{PORT}"
     try:

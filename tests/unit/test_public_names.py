@@ -19,7 +19,7 @@ RELEASED = {line for path in names.HERE.glob("*.txt") for line in path.read_text
 KINDS = {
     names.variables: {"variable"},
     names.playbooks: {"playbook", "role", "tag"},
-    names.plugins: {"module", "filter", "inventory", "callback", "option", "return"},
+    names.plugins: {"module", "filter", "inventory", "callback", "become", "lookup", "option", "return"},
     names.commands: {"command", "flag"},
     names.labels: {"label", "environment"},
     names.settings: {"setting"},

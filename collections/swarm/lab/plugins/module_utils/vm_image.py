@@ -40,7 +40,7 @@ class Accelerator:
 
 
 HARDWARE = Accelerator("kvm", ("-accel", "kvm", "-cpu", "host"), 1)
-# These features are slow in an emulator: copies byte by byte, five-level paging, memory protection and wide vectors.
+# The CPU lacks features that are slow to emulate: string copies, five-level paging, memory protection and AVX.
 _EMULATED_CPU = "max,-erms,-fsrm,-la57,-mpx,-pku,-pks,-smap,-avx,-avx2,-fma,-f16c,-vaes"
 EMULATION = Accelerator("tcg", ("-accel", "tcg,thread=multi,tb-size=256", "-cpu", _EMULATED_CPU), 10)
 

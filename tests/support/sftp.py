@@ -1,6 +1,7 @@
-"""A real SFTP server on this machine: OpenSSH from Debian."""
+"""A real SFTP server on this machine: OpenSSH from Debian. And one that never answers."""
 
 import contextlib
+import socket
 import subprocess
 
 from tests.support import programs
@@ -35,3 +36,31 @@ def on_loopback(folder):
             yield f"sftp://nobody@127.0.0.1:{port}/", keys
         finally:
             process.kill()
+
+
+class MuteServer:
+    """Takes one connection and says nothing, so ssh waits for 20 seconds."""
+
+    def __init__(self, folder):
+        self._listener, self._client = socket.create_server(("127.0.0.1", 0)), None
+        self._listener.settimeout(60)
+        port, host_key = self._listener.getsockname()[1], _new_key(folder / "key")
+        self.address = f"sftp://nobody@127.0.0.1:{port}//far"
+        self.keys = f"{(folder / 'key').read_text()}[127.0.0.1]:{port} {host_key}\n".encode()
+
+    def accept(self):
+        self._client, _ = self._listener.accept()
+
+    def client_has_gone(self):
+        self._client.settimeout(5)
+        try:
+            while self._client.recv(4096):
+                pass
+        except TimeoutError:
+            return False
+        return True
+
+    def close(self):
+        self._listener.close()
+        if self._client is not None:
+            self._client.close()

@@ -2,12 +2,16 @@
 
 The password and the SSH key are files in memory, which restic and ssh open through /proc. The keys for S3 are in
 restic's environment, which only root can read. So no secret is on a disk or in a command line.
+
+Such a path is valid only while its file is open. Afterwards it leads to whichever file or pipe of the agent gets the
+same descriptor. So no process that knows the path may outlive the file; see `kill_with_ssh`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+import signal
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -97,6 +101,12 @@ def ssh_options(keys: Keys, files: contextlib.ExitStack) -> list[str]:
     known_hosts = f"UserKnownHostsFile={_in_memory(files, keys.known_hosts.encode())}"
     settings = [word for option in (*_SSH_OPTIONS, known_hosts) for word in ("-o", option)]
     return ["-F", "/dev/null", *settings, "-i", _in_memory(files, keys.private_key.encode())]
+
+
+def kill_with_ssh(pid: int) -> None:
+    """Kill what is left of a restic or sftp that has a session of its own. Their ssh does not end with them."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
 
 
 def _in_memory(files: contextlib.ExitStack, content: bytes) -> str:

@@ -17,6 +17,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
+from subprocess import PIPE
 from urllib.parse import SplitResult, quote, urlencode, urlsplit
 from xml.etree import ElementTree
 
@@ -62,13 +63,16 @@ def _on_sftp(place: str, keys: Keys) -> list[str]:
     with contextlib.ExitStack() as files:
         login = [*repository.ssh_options(keys, files), "-P", server["port"] or "22"]
         command = ["sftp", "-b", "-", *login, f"{server['user']}@{server['host']}"]
-        try:
-            done = subprocess.run(command, input=script, capture_output=True, text=True, timeout=4 * TIMEOUT)
-        except subprocess.TimeoutExpired:
-            raise TimeoutError("the server has not answered") from None
-    if done.returncode:
-        raise OSError(" ".join(done.stderr.split())[-300:])
-    return [line.removesuffix(f"/{_CONFIG}") for line in done.stdout.splitlines() if line.endswith(f"/{_CONFIG}")]
+        with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True, start_new_session=True) as sftp:
+            try:
+                output, errors = sftp.communicate(script, timeout=4 * TIMEOUT)
+            except subprocess.TimeoutExpired:
+                raise TimeoutError("the server has not answered") from None
+            finally:
+                repository.kill_with_ssh(sftp.pid)
+    if sftp.returncode:
+        raise OSError(" ".join(errors.split())[-300:])
+    return [line.removesuffix(f"/{_CONFIG}") for line in output.splitlines() if line.endswith(f"/{_CONFIG}")]
 
 
 class _NoRedirects(urllib.request.HTTPRedirectHandler):

@@ -25,7 +25,7 @@ from swarm_agent.volumes import programs
 
 from . import retention
 from .errors import BackupError
-from .repository import Repository
+from .repository import Repository, kill_with_ssh
 
 DATA, DUMP = "data", "dump"
 
@@ -212,11 +212,16 @@ class Restic:
                 raise BackupError(f"{program} is not installed on this host; run `swarm init` or site.yml")
         self._ssh_errors()
         # systemd ends only the agent's own process. With setpriv, the kernel then ends restic.
-        return await asyncio.create_subprocess_exec(
+        starting = asyncio.create_task(asyncio.create_subprocess_exec(
             "setpriv", "--pdeathsig", "INT", *command,
-            cwd=cwd, env=self._repository.environment,
+            cwd=cwd, env=self._repository.environment, start_new_session=True,
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-        )  # fmt: skip
+        ))  # fmt: skip
+        try:
+            return await asyncio.shield(starting)
+        except asyncio.CancelledError:  # asyncio would kill restic alone
+            await _stop(await starting)
+            raise
 
     def _ssh_errors(self) -> bytes:
         """What ssh has said since the last call."""
@@ -319,12 +324,12 @@ async def _keep_end(stream: asyncio.StreamReader, kept: bytearray) -> None:
 
 
 async def _stop(process: asyncio.subprocess.Process) -> None:
-    if process.returncode is None:
-        with contextlib.suppress(ProcessLookupError):
-            process.send_signal(signal.SIGINT)
-            try:
+    try:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError, TimeoutError):
+                process.send_signal(signal.SIGINT)
                 async with asyncio.timeout(STOP_SECONDS):
                     await process.wait()
-            except TimeoutError:
-                process.kill()
-                await process.wait()
+    finally:
+        kill_with_ssh(process.pid)
+    await process.wait()

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups import offsite, repository, room, state_files
+from swarm_agent.backups import offsite, repository, repository_names, room, state_files
 from swarm_agent.backups import restic as restic_module
 from swarm_agent.backups.download import download
 from swarm_agent.backups.errors import BackupError
@@ -22,9 +22,9 @@ from swarm_agent.model.backup.backups import Snapshot
 from swarm_agent.model.levels import V0_5
 from swarm_agent.node import state_backup
 from swarm_agent.volumes.programs import measure, succeed
-from tests.support import programs, s3
+from tests.support import programs, s3, sftp
 from tests.support.volume_hosts import fill, inventory
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, until
 from tests.unit.node.test_released_data import LEVELS, Release
 
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -192,6 +192,59 @@ async def test_a_repository_that_stops_answering_ends_the_job(restic, tmp_path, 
     os.mkfifo(key)  # opening it blocks, like a file on a dead mount
     with pytest.raises(BackupError, match="no answer within"):
         await restic.expire("ours", {"last": 1})
+
+
+@pytest.fixture
+def mute(tmp_path):
+    with contextlib.closing(sftp.MuteServer(tmp_path)) as server:
+        yield server
+
+
+def restics(tmp_path):
+    pids = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):  # it has ended
+            if f"{tmp_path}/cache".encode() in (process / "cmdline").read_bytes():
+                pids.append(int(process.name))
+    return pids
+
+
+@pytest.mark.parametrize("moment", ["while it starts", "while it runs", "again while it stops"])
+async def test_no_ssh_outlives_a_cancelled_restic(mute, moment, tmp_path):
+    """It would open /proc/PID/fd/N when that is another file or pipe of the agent."""
+    with repository.opened(Access(mute.address, b"hunter2", mute.keys), tmp_path) as place:
+        listing = asyncio.create_task(Restic(place).snapshots())
+        if moment == "while it starts":
+            await until(lambda: restics(tmp_path), every=0)
+            mute.accept()  # blocks the loop, so asyncio has not handed over the process yet
+        else:
+            await asyncio.to_thread(mute.accept)
+        if moment == "again while it stops":
+            os.kill(*restics(tmp_path), signal.SIGSTOP)
+            listing.cancel()
+            await asyncio.wait([listing], timeout=0.2)
+        listing.cancel()
+        await asyncio.wait([listing])
+    assert listing.cancelled() and mute.client_has_gone()
+    await until(lambda: not restics(tmp_path), timeout=10)
+
+
+async def test_no_ssh_outlives_a_restic_that_got_no_answer(mute, tmp_path):
+    with repository.opened(Access(mute.address, b"hunter2", mute.keys), tmp_path) as place:
+        listing = asyncio.create_task(Restic(place).tagged(seconds=2))
+        await until(lambda: restics(tmp_path), every=0)
+        mute.accept()
+        with pytest.raises(BackupError, match="no answer within 2 s"):
+            await listing
+    assert mute.client_has_gone()
+
+
+def test_no_ssh_outlives_a_search_for_repositories_that_got_no_answer(mute, monkeypatch):
+    monkeypatch.setattr(repository_names, "TIMEOUT", 1.0)
+    with pytest.raises(BackupError, match="has not answered"):
+        repository_names.unknown(mute.address, mute.keys, set())
+    mute.accept()
+    assert mute.client_has_gone()
 
 
 @pytest.fixture(scope="module")

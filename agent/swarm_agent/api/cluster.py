@@ -68,7 +68,7 @@ async def answer(context: LocalContext, name: str, term: str) -> Response:
         request = await _resolve_host_networks(manager, context.engine, request)
     elif request.path == images.PUSH:
         request = replace(request, body=encode(await images.pin(context)))
-    if request.method != "GET" and not manager.is_leader:
+    if request.method != "GET" and not manager.takes_writes:
         answered = await node.ask_leader(msgspec.msgpack.encode(request))
         return msgspec.msgpack.decode(answered, type=Response)
     return await handle(manager, request, name, term)

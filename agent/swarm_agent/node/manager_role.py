@@ -28,7 +28,7 @@ from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import KeysSettled, Leader
 from swarm_agent.manager.raft_roster import UNREACHABLE, can_remove
-from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
+from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, NoLeader, Unavailable, reason_of
 from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.quorum import ManagerPosition
@@ -117,6 +117,11 @@ class ManagerRole:
         return self._leader is not None
 
     @property
+    def takes_writes(self) -> bool:
+        """False already during a handover, and before the control loops of a former leader have stopped."""
+        return self.is_leader and self.raft.is_leader and not self.raft.is_handing_over
+
+    @property
     def dispatcher(self) -> Dispatcher | None:
         """The dispatcher; None unless this manager leads."""
         return self._leader.dispatcher if self._leader is not None else None
@@ -176,7 +181,11 @@ class ManagerRole:
         await self._started.aclose()
 
     async def execute(self, request: bytes, sender: str) -> bytes:
-        """Execute an encoded API request that another node forwarded, and return the encoded response."""
+        """Execute an encoded API request that another node forwarded, and return the encoded response.
+
+        Raises NoLeader before the request has any effect. So the sender can safely try again."""
+        if not self.takes_writes:
+            raise NoLeader
         return await self.api(self, request, sender)
 
     def compare(self, trusted: ManagerPosition | None) -> ManagerPosition:

@@ -147,6 +147,11 @@ class RaftNode:
         return NOBODY if self.stopping else self.core.leader
 
     @property
+    def is_handing_over(self) -> bool:
+        """Whether this member leads, but refuses proposals because it transfers its leadership."""
+        return self.core.leadership is not None and self.core.leadership.transferee != NOBODY
+
+    @property
     def leaderless(self) -> float:
         """For how many seconds this member has known no leader."""
         return 0.0 if self._known_leader != NOBODY else self._loop.time() - self._known_leader_since

@@ -73,6 +73,10 @@ class Manager:
     def __post_init__(self) -> None:
         self.history = History(self.store)
 
+    @property
+    def takes_writes(self) -> bool:
+        return self.is_leader
+
     def liveness(self, node_id: str) -> bool:
         return node_id in self.heard
 

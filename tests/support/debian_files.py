@@ -7,6 +7,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+from ansible_collections.swarm.lab.plugins.module_utils.image import DEBIAN_KEYS
+
 from tests.support.labkit import ROOT
 
 CACHE = ROOT / ".cache" / "programs"
@@ -26,7 +28,7 @@ def archive_of(name, packages, programs, files=(), trees=(), without="^$", clash
             return target
         root, partial = Path(scratch) / "root", Path(scratch) / "files.tar"
         options = ["--quiet", "--variant=extract", f"--include={packages}", '--aptopt=APT::Sandbox::User "root"']
-        options += [f"--dpkgopt=path-exclude=/{path}" for path in clashing]
+        options += [f"--keyring={DEBIAN_KEYS}", *(f"--dpkgopt=path-exclude=/{path}" for path in clashing)]
         subprocess.run(["mmdebstrap", *options, "bookworm", root], check=True, timeout=900)
         programs = [str(path.relative_to(root)) for pattern in programs for path in root.glob(pattern)]
         with tarfile.open(partial, "w", dereference=True) as archive:

@@ -11,6 +11,8 @@ import hashlib
 import re
 from pathlib import Path
 
+from ansible_collections.swarm.lab.plugins.module_utils.image import DEBIAN_KEYS
+
 from tests.support.labkit import ROOT, Host, run
 
 IMAGE = "debian:13-slim"
@@ -33,7 +35,7 @@ def archive() -> Path:
     texts = "".join(path.read_text() for path in sorted(EXAMPLE.glob("*/Dockerfile")))
     packages = sorted({*" ".join(re.findall(r"--no-install-recommends ([\w .+-]+)", texts)).split()})
     options = [
-        *("--variant=apt", "--format=tar", f"--include={','.join(packages)}"),
+        *("--variant=apt", "--format=tar", f"--keyring={DEBIAN_KEYS}", f"--include={','.join(packages)}"),
         *(f"--dpkgopt=path-exclude={pattern}" for pattern in UNUSED),
         '--customize-hook=cd "$1" && rm -rf etc/apt/sources.list etc/apt/sources.list.d/* var/lib/postgresql/17',
     ]

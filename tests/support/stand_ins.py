@@ -19,6 +19,7 @@ from pathlib import Path
 
 from ansible_collections.swarm.lab.plugins.module_utils.command import attempt, run
 from ansible_collections.swarm.lab.plugins.module_utils.hosts import socket_target
+from ansible_collections.swarm.lab.plugins.module_utils.image import DEBIAN_KEYS
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 
 SUITE = "trixie"
@@ -99,7 +100,7 @@ def _archives(home: Home) -> Path:
         if not (cache / VERSION).exists():
             root, made = Path(scratch) / "root", Path(scratch) / "made"
             options = ["--quiet", "--variant=extract", f"--include={PACKAGES}", '--aptopt=APT::Sandbox::User "root"']
-            run(["mmdebstrap", *options, SUITE, str(root)], timeout=1800)
+            run(["mmdebstrap", f"--keyring={DEBIAN_KEYS}", *options, SUITE, str(root)], timeout=1800)
             for folder in ("lib", "lib64"):
                 if not (root / folder).exists():
                     (root / folder).symlink_to(f"usr/{folder}")

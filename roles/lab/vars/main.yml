@@ -7,12 +7,13 @@ lab_suffix: "{{ lookup('ansible.builtin.env', 'LAB_NAME') | regex_replace('^(?=.
 # The address of the lab's registry. It must match identity.py of the collection swarm.lab.
 lab_registry: registry.lab:5000
 
-# Programs that the driver `container` calls on this machine, and the Debian packages that provide them.
+# Programs and files that the driver `container` needs on this machine, and the Debian packages that provide them.
 lab_programs:
   dockerd: docker.io
   docker: docker.io
   iptables: iptables
   mmdebstrap: mmdebstrap
+  /usr/share/keyrings/debian-archive-keyring.gpg: debian-archive-keyring
   nft: nftables
   nsenter: util-linux
   ip: iproute2
@@ -23,6 +24,7 @@ lab_programs:
 lab_vm_programs:
   mke2fs: e2fsprogs
   mmdebstrap: mmdebstrap
+  /usr/share/keyrings/debian-archive-keyring.gpg: debian-archive-keyring
   qemu-img: qemu-utils
   qemu-system-x86_64: qemu-system-x86
   ssh: openssh-client

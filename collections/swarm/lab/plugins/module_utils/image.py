@@ -21,6 +21,8 @@ from .state import Home
 
 REPOSITORY = "swarmlab/host"
 BUILD_SECONDS = 1200
+DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
+"""Debian's keyring. Ubuntu has it as a package too, but its apt does not trust these keys by itself."""
 # The install scripts of packages such as libc6 signal PID 1 to restart it. That would shut down a machine whose PID 1
 # is not an init system, so the build gets its own PID namespace. There, PID 1 is a shell, which ignores the signals.
 _OWN_PROCESSES = (
@@ -137,6 +139,7 @@ def mmdebstrap(recipe: Recipe, form: str, target: Path) -> Sequence[str]:
         *_OWN_PROCESSES,
         "mmdebstrap",
         "--variant=apt",
+        f"--keyring={DEBIAN_KEYS}",
         f"--format={form}",
         f"--include={','.join(recipe.packages())}",
         '--aptopt=APT::Install-Recommends "false"',

@@ -9,7 +9,7 @@ description:
   - Looks for the programs that the lab calls and names the Debian packages of those that are missing.
 options:
   programs:
-    description: Program names, each with the package that provides it.
+    description: Program names and absolute paths of files, each with the package that provides it.
     type: dict
     required: true
 author: swarm.cluster contributors (@swarm-cluster)
@@ -36,10 +36,15 @@ import shutil
 from ansible.module_utils.basic import AnsibleModule
 
 
+def is_installed(name):
+    """Whether this machine has a program of this name, or a file at this absolute path."""
+    path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/local/sbin", "/usr/sbin", "/sbin"])
+    return os.path.exists(name) if os.path.isabs(name) else bool(shutil.which(name, path=path))
+
+
 def main():
     module = AnsibleModule(argument_spec={"programs": {"type": "dict", "required": True}}, supports_check_mode=True)
-    path = os.pathsep.join([os.environ.get("PATH", ""), "/usr/local/sbin", "/usr/sbin", "/sbin"])
-    lacking = {package for name, package in module.params["programs"].items() if not shutil.which(name, path=path)}
+    lacking = {package for name, package in module.params["programs"].items() if not is_installed(name)}
     module.exit_json(changed=False, missing=sorted(lacking))
 
 

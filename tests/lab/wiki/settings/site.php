@@ -1,5 +1,0 @@
-<?php
-$wgSitename = 'First';
-$wgEnableUploads = true;
-$wgFileExtensions[] = 'txt';
-$wgCacheDirectory = '/tmp/cache';

@@ -175,22 +175,29 @@ def test_a_closed_port_shows_before_any_traffic_depends_on_it(clear: Bed) -> Non
     eventually(lambda: first.encryption.silent == second.encryption.silent == [])
 
 
+@contextmanager
+def input_rule(bed: Bed, rule: str, place: str = "-A") -> Iterator[None]:
+    """Give both hosts a rule in the chain INPUT, by default at its end."""
+    for host in bed.hosts:
+        host.run(f"iptables {place} INPUT {rule}")
+    yield
+    for host in bed.hosts:
+        host.run(f"iptables -D INPUT {rule}")
+
+
 def test_a_firewall_needs_to_accept_only_the_port_of_wireguard(sealed: Bed) -> None:
-    second = sealed.hosts[1]
-    rules = (f"INPUT -p udp --dport {WIREGUARD_PORT} -j ACCEPT", "INPUT -p udp -j DROP")
-    for rule in rules:
-        second.run(f"iptables -A {rule}")
-    try:
-        assert sealed.ask(sealed.prefix + "app", VIP, 80) == ["db 10.0.1.11"]
-    finally:
-        for rule in rules:
-            second.run(f"iptables -D {rule}")
+    """The firewall drops every protocol, and traffic does stop without that port."""
+    with input_rule(sealed, "-j DROP"):
+        with input_rule(sealed, f"-p udp --dport {WIREGUARD_PORT} -j ACCEPT", "-I"):
+            assert sealed.ask(sealed.prefix + "app", VIP, 80) == ["db 10.0.1.11"]
+        assert sealed.ask(sealed.prefix + "app", VIP, 80) == ["error timed out"]
 
 
 def test_an_encrypting_host_refuses_clear_packets(sealed: Bed) -> None:
     first, second = sealed.hosts
     first.stage = PREPARED
     sealed.update()
+    second.run("iptables -t raw -Z SWARM-RAW")
     shout(sealed)
     rule = f"dpt:{VXLAN_PORT} ADDRTYPE match dst-type LOCAL"
     [counted] = [line for line in second.run("iptables -t raw -nvxL SWARM-RAW").splitlines() if rule in line][-1:]
@@ -250,11 +257,9 @@ def test_a_host_without_a_key_gets_nothing(sealed: Bed) -> None:
     assert not any(map(is_clear, of_h2(wire)))
 
 
+@pytest.mark.ends_lab
 def test_hosts_encrypt_behind_a_providers_nat(bed: Bed) -> None:
-    """h2 is known as 10.99.0.2 but has 10.98.0.2. A machine in front of it translates, as a cloud does.
-
-    This test is the last, because the bed stays so.
-    """
+    """h2 is known as 10.99.0.2 but has 10.98.0.2. A machine in front of it translates, as a cloud does."""
     second = bed.hosts[1]
     bed.encrypt(OFF)
     second.run("ip link del eth0")

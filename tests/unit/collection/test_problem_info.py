@@ -13,8 +13,11 @@ async def test_problems_are_returned_and_fail_the_module_on_request(swarm, modul
     found = await module("swarm_problem_info", fail_on="error", check=True)
     assert [(it["kind"], it["name"], it["severity"]) for it in found["problems"]] == [("clock", "second", "warning")]
     assert not found.get("failed")
-    assert "the clock of second differs" in (await module("swarm_problem_info", fail_on="warning"))["msg"]
+    refused = await module("swarm_problem_info", fail_on="warning")
+    assert refused["failed"] and "the clock of second differs" in refused["msg"]
 
 
 async def test_unknown_problems_fail_the_module(module):
-    assert "the cluster's problems are unknown" in (await module("swarm_problem_info"))["msg"]
+    refused = await module("swarm_problem_info")
+    assert refused["failed"] and "the cluster's problems are unknown" in refused["msg"]
+    assert "problems" not in refused

@@ -160,10 +160,15 @@ async def test_the_plan_names_a_variable_whose_default_replaces_the_deployed_val
 
 
 async def test_a_default_that_stays_or_is_new_gets_no_warning(shop):
-    for version, debug in ((1, "false"), (2, "true")):
-        keys = {"DEBUG": debug, "CACHE": "${CACHE:-true}", f"NEW{version}": "${N:-1}"}
+    """Only OLD loses its value to a default. Its warning shows that the test would see the others."""
+    warned = []
+    for version, debug, stored in ((1, "false", "OLD=given"), (2, "true", "")):
+        keys = {"DEBUG": debug, "CACHE": "${CACHE:-true}", f"NEW{version}": "${N:-1}", "OLD": "${OLD:-fallback}"}
         write(shop, web={"environment": keys, "command": f"serve ${{N:-1}} --version {version}"})
-        assert "its default" not in await shop("deploy")
+        (shop.folder / ".env").write_text(stored)
+        warned.append(re.findall(r"(\w+) is empty or not set", await shop("deploy")))
+    assert warned == [[], ["OLD"]]
+    assert env(shop) == {"DEBUG": "true", "CACHE": "true", "NEW2": "1", "OLD": "fallback"}
 
 
 async def test_many_defaults_do_not_hide_an_empty_variable(shop):

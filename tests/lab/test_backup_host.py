@@ -15,7 +15,7 @@ from swarm_agent.backups import dump, job, pause, room
 from swarm_agent.backups.host import HostBackups
 from swarm_agent.model.backup.backup_messages import Access, BackupOrders, JobOrder, Part
 from swarm_agent.model.backup.backups import BackupPlan, Job, JobAction
-from tests.support import programs
+from tests.support import quick_restic
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.support.volume_hosts import VolumeHost, path_with_oldest_rsync
 from tests.support.waiting import eventually
@@ -36,7 +36,7 @@ def engine(tmp_path_factory):
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK}", "disk", volumes], check=True)
         engine.start("--bridge=none", "--iptables=false")
         engine.load_image()
-        restic = programs.from_debian("restic", "usr/bin/restic", "bookworm")
+        restic = quick_restic.of_debian("bookworm")
         (tools / "restic").write_text(f'#!/bin/sh\nexec {restic} "$@"\n')
         (tools / "restic").chmod(0o755)
         with pytest.MonkeyPatch.context() as patch:

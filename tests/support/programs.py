@@ -16,8 +16,9 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+from ansible_collections.swarm.lab.plugins.module_utils.image import DEBIAN_KEYS
+
 CACHE = Path(__file__).resolve().parents[2] / ".cache" / "programs"
-DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _RATTLER = """
 import asyncio, os, sys, rattler
 
@@ -48,8 +49,11 @@ def haproxy(release: str) -> Path:
     return from_debian("haproxy", "usr/sbin/haproxy", release)
 
 
-def from_debian(package: str, program: str, release: str) -> Path:
-    """A script that runs a program of any Debian release with that release's libraries. Nothing is installed."""
+def from_debian(package: str, program: str, release: str, change: Callable[[Path], None] | None = None) -> Path:
+    """A script that runs a program of any Debian release with that release's libraries. Nothing is installed.
+
+    `change` edits the program once, in a copy that is cached apart from the unchanged one.
+    """
 
     def download(folder: Path) -> Path:
         for name in ("lists/partial", "archives/partial", "root"):
@@ -67,6 +71,8 @@ def from_debian(package: str, program: str, release: str) -> Path:
         for archive in (folder / "archives").glob("*.deb"):
             if archive.name.startswith(("lib", "zlib", f"{package}_")):
                 subprocess.run(["dpkg-deb", "--extract", archive, folder / "root"], check=True)
+        if change:
+            change(folder / "root" / program)
         loader = next(path for path in (folder / "root").glob("**/*-linux-gnu/ld-linux*")).relative_to(folder / "root")
         script = folder / "root/run"
         libraries = f"$root/lib/{loader.parent.name}:$root/usr/lib/{loader.parent.name}"
@@ -75,7 +81,7 @@ def from_debian(package: str, program: str, release: str) -> Path:
         script.chmod(0o755)
         return folder / "root"
 
-    return _cached(f"{package}-{release}", download) / "run"
+    return _cached(f"{package}-{release}{'-changed' if change else ''}", download) / "run"
 
 
 def traefik() -> Path:

@@ -21,7 +21,7 @@ from swarm_agent.model.transfers import Source
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.volumes.programs import started, succeed
-from tests.support import programs
+from tests.support import quick_restic
 from tests.support.backup_hosts import BackupCluster
 from tests.support.volume_hosts import path_with_oldest_rsync
 from tests.unit.backups.bench import V1
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest
 
 @pytest.fixture
 async def cluster(bench, engine, tmp_path, monkeypatch, request):
-    restic = programs.from_debian("restic", "usr/bin/restic", getattr(request, "param", "bookworm"))
+    restic = quick_restic.of_debian(getattr(request, "param", "bookworm"))
     (tmp_path / "restic").write_text(f'#!/bin/sh\nexec {restic} "$@"\n')
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))

@@ -25,7 +25,7 @@ from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.overview.offsite import problems
-from tests.support import programs, s3, sftp
+from tests.support import quick_restic, s3, sftp
 from tests.support.backup_hosts import BackupCluster
 from tests.support.volume_hosts import path_with_oldest_rsync
 from tests.unit.api.kit import Manager
@@ -79,7 +79,7 @@ class Site(BackupCluster):
 
 @pytest.fixture
 async def site(bench, engine, tmp_path, monkeypatch, request):
-    restic = programs.from_debian("restic", "usr/bin/restic", getattr(request, "param", "bookworm"))
+    restic = quick_restic.of_debian(getattr(request, "param", "bookworm"))
     (tmp_path / "restic").write_text(f'#!/bin/sh\nexec {restic} "$@"\n')
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))

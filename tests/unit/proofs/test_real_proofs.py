@@ -16,7 +16,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.proofs import headroom, starts
 from swarm_agent.proofs.host import HostProofs
 from swarm_agent.worker.engine_calls import Engine
-from tests.support import postgres, private_engine, programs
+from tests.support import postgres, private_engine, quick_restic
 from tests.support.backup_hosts import BackupCluster
 from tests.support.debian_files import archive_of
 from tests.support.volume_hosts import path_with_oldest_rsync
@@ -142,9 +142,7 @@ class ProofCluster(BackupCluster):
 
 @pytest.fixture
 async def cluster(bench, engine, tmp_path, monkeypatch):
-    (tmp_path / "restic").write_text(
-        f'#!/bin/sh\nexec {programs.from_debian("restic", "usr/bin/restic", "bookworm")} "$@"\n'
-    )
+    (tmp_path / "restic").write_text(f'#!/bin/sh\nexec {quick_restic.of_debian("bookworm")} "$@"\n')
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
     monkeypatch.setattr(headroom, "limit_of", lambda resource, room: 0)  # this machine's disk may be short

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import durations
+from tests import durations, sharing
 from tests.suites import SUITES, suite_of
 
 
@@ -17,6 +17,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(sharing)
     # The workers of `pytest -n` send their reports to the first process.
     if os.environ.get("TEST_RESULTS") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Recorder(Path(os.environ["TEST_RESULTS"])))
@@ -27,19 +28,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Func
     config.hook.pytest_deselected(items=[item for item in items if _suite(item) not in wanted])
     items[:] = [item for item in items if _suite(item) in wanted]
     if hasattr(config, "workerinput"):  # long files start first, so that parallel labs finish at about the same time
-        known = [files for suite, files in durations.recorded().items() if suite in wanted]
-        items.sort(key=lambda item: -_seconds(item.nodeid.partition("::")[0], known))
+        seconds = durations.recorded()
+        items.sort(key=lambda item: -seconds.get(item.nodeid.partition("::")[0], durations.DEFAULT))
     for item in items:
-        if os.geteuid() != 0 and "lab" in item.fixturenames:
+        if os.geteuid() != 0 and ("lab" in item.fixturenames or item.get_closest_marker("lab")):
             item.add_marker(pytest.mark.skip(reason="the lab's hosts need root"))
 
 
 def _suite(item: pytest.Function) -> str:
     return suite_of(item.nodeid, item.fixturenames)
-
-
-def _seconds(file: str, known: list[dict[str, int]]) -> int:
-    return sum([files[file] for files in known if file in files] or [durations.DEFAULT])
 
 
 class Recorder:

@@ -13,8 +13,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.arm_host import NAME, PATIENCE, ArmHost, arm_host
-from tests.support.clusterkit import nodes, outside, running
-from tests.support.labkit import Host, Lab, lab
+from tests.support.clusterkit import nodes, running
+from tests.support.labkit import Host, Lab
+from tests.support.new_hosts import lab
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
@@ -34,7 +35,6 @@ SERVER = ("sh", "-c", "uname -m > /index.html && exec httpd -f -h /")
 def arm(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ArmHost]:
     with arm_host(lab, tmp_path_factory.mktemp("arm")) as host:
         yield host
-    outside(lab)
 
 
 @pytest.fixture(scope="module")

@@ -95,7 +95,8 @@ def idle(options: argparse.Namespace) -> None:
 
 
 def named(options: argparse.Namespace) -> None:
-    subprocess.run([sys.executable, "-m", "pytest", "-sq", "tests/lab/test_quiet_failures.py"], cwd=ROOT, check=True)
+    command = ["env", "ALL_FAILURES=1", sys.executable, "-m", "pytest", "-sq", "tests/lab/test_quiet_failures.py"]
+    subprocess.run(command, cwd=ROOT, check=True)
 
 
 PARTS = {"growth": growth, "idle": idle, "named": named}

@@ -10,6 +10,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.support.clusterkit import with_agents
 from tests.support.deploying import Project, project_cluster
 from tests.support.labkit import Host, Lab
 
@@ -36,12 +37,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--deployments", type=int, default=100)
     parser.add_argument("--megabytes", type=int, default=1, help="of each build's new layer")
-    options, lab = parser.parse_args(), Lab.up(3)
+    options, lab = parser.parse_args(), with_agents(Lab.up(3))
 
     def row(title: object) -> None:
         print(f"| {title} | {' | '.join(map(use_of, lab))} |", flush=True)
 
-    with project_cluster(lab) as first, tempfile.TemporaryDirectory() as folder:
+    first = project_cluster(lab)
+    with tempfile.TemporaryDirectory() as folder:
         project = Project(first, Path(folder) / "often")
         project.write("compose.yaml", COMPOSE)
         project.write("web/Dockerfile", DOCKERFILE)

@@ -9,7 +9,7 @@ from contextlib import redirect_stdout
 
 from tests.bench import failover
 from tests.support import story
-from tests.support.labkit import ROOT, Lab, run
+from tests.support.new_hosts import new_lab
 from tests.support.records import SAVED, longest_gap
 
 
@@ -27,7 +27,7 @@ def tutorial(lab, home, rounds):
     """Yield the lines of the table for the tutorial's application."""
     yield "| Fault | Longest gap, s | Failed requests | Requests |"
     yield "| --- | ---: | ---: | ---: |"
-    with story.deployed(lab, home) as reader, story.under_load(lab, reader, random.Random(story.seed())) as faults:
+    with story.deployed(home) as reader, story.under_load(lab, reader, random.Random(story.seed())) as faults:
         for fault in [*faults.single, *faults.double]:
             gaps, failed, sent = zip(*(measure(faults, fault) for _ in range(rounds)), strict=True)
             yield f"| `{fault.__name__}` | {max(gaps):.1f} | {sum(failed)} | {sum(sent)} |"
@@ -40,16 +40,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--part", choices=PARTS, help="only this table")
-    options, lab, lines = parser.parse_args(), Lab.up(3), []
-    try:
-        for part in [options.part] if options.part else PARTS:
-            lines.append("")
-            with redirect_stdout(sys.stderr), tempfile.TemporaryDirectory() as home:
-                for line in PARTS[part](lab, home, options.rounds):
-                    lines.append(line)
-                    print(line, flush=True)
-    finally:
-        run([str(ROOT / "tests" / "lab" / "lab"), "down"], timeout=300)
+    options, lines = parser.parse_args(), []
+    for part in [options.part] if options.part else PARTS:
+        lines.append("")
+        with redirect_stdout(sys.stderr), new_lab() as lab, tempfile.TemporaryDirectory() as home:
+            for line in PARTS[part](lab, home, options.rounds):
+                lines.append(line)
+                print(line, flush=True)
     print(f"Seed {story.seed()}, {options.rounds} rounds", *lines, sep="\n")
 
 

@@ -18,6 +18,7 @@ import time
 from pathlib import Path
 
 from tests.support import deploying
+from tests.support.clusterkit import with_agents
 from tests.support.labkit import Lab
 
 DELAY = 0.05
@@ -69,8 +70,9 @@ def row(shop, link, commands, rounds):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    rounds, lab = 3 * parser.parse_args().rounds, Lab.up(3)
-    with deploying.project_cluster(lab) as manager, tempfile.TemporaryDirectory() as home:
+    rounds, lab = 3 * parser.parse_args().rounds, with_agents(Lab.up(3))
+    manager = deploying.project_cluster(lab)
+    with tempfile.TemporaryDirectory() as home:
         shop = deploying.RemoteProject(manager, Path(home, "shop"), deploying.laptop(lab, Path(home), manager))
         shop.variables["DOCKER_HOST"] += "/run/swarm-agent/docker.sock"
         manager.exec(

@@ -7,18 +7,17 @@ codes, outputs and the objects that `inspect` shows must be equal, except for th
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from ansible_collections.swarm.lab.plugins.module_utils.releases import OLDEST
 
 from tests.bench import systems
 from tests.beside import story
 from tests.beside.cli_story import CHAPTERS, FILES
-from tests.support.clusterkit import outside
 from tests.support.labkit import Lab
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab(engine=OLDEST), pytest.mark.timeout(1200)]
 
 FAMILIES = ("swarm", "node", "service", "stack", "secret", "config")
 STEPS = story.parse(CHAPTERS)
@@ -92,21 +91,16 @@ ACCEPTED: list[tuple[str, str, str]] = [
 
 
 @pytest.fixture(scope="module")
-def told(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[list[story.Answer], list[story.Answer]]]:
+def told(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> tuple[list[story.Answer], list[story.Answer]]:
     """The answers of the real Swarm and of our cluster."""
     folder = tmp_path_factory.mktemp("story")
     for name, content in FILES.items():
         (folder / name).write_text(content)
     names = {"tmp": str(folder), **{f"a{number}": lab.host(f"host{number}").address for number in (1, 2, 3)}}
-    outside(lab)
     ours = story.tell(STEPS, sockets(lab, systems.OURS), names)
     systems.depart(lab)
-    try:
-        systems.switch(lab, systems.SWARM)
-        yield story.tell(STEPS, sockets(lab, systems.SWARM), names), ours
-    finally:
-        systems.depart(lab)
-        systems.restore(lab)
+    systems.switch(lab, systems.SWARM)
+    return story.tell(STEPS, sockets(lab, systems.SWARM), names), ours
 
 
 def sockets(lab: Lab, system: systems.System):

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.compat.community import collection, run_module
-from tests.support.clusterkit import cluster, outside, running
+from tests.support.clusterkit import cluster, running
 from tests.support.labkit import Host, Lab, run
 from tests.support.waiting import eventually
 
@@ -21,10 +21,9 @@ KEPT = {"secret": "key", "config": "conf"}
 
 
 @pytest.fixture(scope="module")
-def first(lab: Lab) -> Iterator[Host]:
+def first(lab: Lab) -> Host:
     collection()
-    yield cluster(lab)
-    outside(lab)
+    return cluster(lab)
 
 
 @pytest.fixture

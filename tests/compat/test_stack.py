@@ -10,7 +10,7 @@ from tests.support.clusterkit import cluster, http, running
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(240)]
 
 COMPOSE = """
 version: "3.8"

@@ -10,10 +10,10 @@ import shlex
 
 import pytest
 
-from tests.support.clusterkit import BRIEFLY, http, outside, running, task_containers, tasks
+from tests.support.clusterkit import BRIEFLY, http, running, task_containers, tasks
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(240)]
 
 ID = r"[0-9a-z]{25}"
 
@@ -21,7 +21,6 @@ ID = r"[0-9a-z]{25}"
 @pytest.fixture(scope="module")
 def hosts(lab):
     """Three hosts that are in no cluster."""
-    outside(lab)
     return [lab.host(f"host{number}") for number in (1, 2, 3)]
 
 

@@ -3,6 +3,6 @@
 A test's marker `row` names its row in that table (tests/engines/matrix.py).
 """
 
-from tests.support.labkit import lab
+from tests.support.new_hosts import lab
 
 __all__ = ["lab"]

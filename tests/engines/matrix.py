@@ -21,7 +21,7 @@ from collections.abc import Iterable
 import pytest
 
 from swarm_agent import __version__
-from tests.support.labkit import ROOT, run
+from tests.support.labkit import ROOT
 
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST  # isort: skip (labkit finds it)
 
@@ -52,12 +52,9 @@ class Recorder:
 
 def column(engine: str) -> dict[str, str]:
     """Run the suite on hosts with this engine. Return the table's cells by row."""
-    lab = str(ROOT / "tests" / "lab" / "lab")
-    run([lab, "up", "--engine", engine], timeout=1800)
+    os.environ["LAB_ENGINE"] = engine
     recorder = Recorder()
-    # The upgrade comes last: it changes the hosts' engine version.
     pytest.main(["-q", "-rf", "--rootdir", str(ROOT), str(ROOT / TUTORIAL), str(ROOT / "tests/engines")], [recorder])
-    run([lab, "down"], timeout=300)
     return {
         row: GOOD if outcomes == {"passed"} else "" if outcomes == {"skipped"} else BAD
         for row, outcomes in recorder.outcomes.items()

@@ -6,6 +6,7 @@ has no task of either service; on such a host, the engine's own firewall rules a
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -13,14 +14,14 @@ from ipaddress import IPv4Address
 
 import pytest
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
-from ansible_collections.swarm.lab.plugins.module_utils.releases import NEWEST
+from ansible_collections.swarm.lab.plugins.module_utils.releases import NEWEST, OLDEST
 
-from tests.support.clusterkit import BRIEFLY, cluster, http, outside, running, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, http, running
 from tests.support.labkit import Host, Lab, run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab(engine=os.environ.get("LAB_ENGINE", OLDEST)), pytest.mark.timeout(300)]
 
 PORT = 30080
 INSIDE = 8000  # the container port of `web`; it is published under another number
@@ -29,13 +30,13 @@ WEB = ("--env", f"PORT={INSIDE}", "whoami")
 
 
 @pytest.fixture(scope="module")
-def first(lab: Lab) -> Iterator[Host]:
+def first(lab: Lab) -> Host:
     """The manager, host1, with all services running.
 
     Each host also has three plain containers as clients. `in-front` and `in-closed` are on the overlay networks `front`
     and `closed`. `plain` is on a local network of the host's engine.
     """
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.exec("printf sesame | docker --context swarm secret create word -")
     for name in ("front", "back"):
         first.docker("network", "create", "--driver", "overlay", "--attachable", name)
@@ -54,11 +55,7 @@ def first(lab: Lab) -> Iterator[Host]:
             host.docker("run", "-d", "--name", f"in-{network}", "--network", network, "alpine", "sleep", "1d")
     for service in ("web", "other", "hidden"):
         eventually(lambda name=service: len(running(first, name)) == 2, timeout=60)  # type: ignore[misc]
-    yield first
-    for host in lab:
-        host.engine("rm", "-f", "plain", "in-front", "in-closed")
-        host.engine("network", "rm", "own")
-    outside(lab)
+    return first
 
 
 def address(host: Host, container: str, network: str) -> str:
@@ -302,6 +299,7 @@ def test_tasks_outlive_a_restart_of_their_agent(lab: Lab, first: Host) -> None:
 
 @pytest.mark.row("in-place engine upgrade")
 @pytest.mark.timeout(900)
+@pytest.mark.ends_lab
 def test_tasks_outlive_an_upgrade_to_the_newest_engine(lab: Lab, first: Host) -> None:
     if engine_of(lab.home.load().image) == NEWEST:
         pytest.skip("the hosts have it")

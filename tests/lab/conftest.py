@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.bed_fixture import bed
-from tests.support.labkit import classic_store, lab
+from tests.support.new_hosts import lab
 from tests.support.playbooks import PLAYED
 
-__all__ = ["bed", "classic_store", "lab"]
+__all__ = ["bed", "lab"]
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:

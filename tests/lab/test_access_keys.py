@@ -25,12 +25,12 @@ READ = "swarm history -p shop"
 def admin(lab, tmp_path_factory):
     """An administrator of three managers, who has made the key `ci`."""
     home = tmp_path_factory.mktemp("admin")
-    with deploying.project_cluster(lab) as first:
-        first.docker("node promote host2 host3")
-        eventually(lambda: all(node["ManagerStatus"] in ("Leader", "Reachable") for node in nodes(first)), timeout=90)
-        admin = deploying.RemoteProject(first, home / "shop", deploying.laptop(lab, home, first))
-        admin.type("ssh-keygen -q -t ed25519 -N '' -f ci")
-        yield admin
+    first = deploying.project_cluster(lab)
+    first.docker("node promote host2 host3")
+    eventually(lambda: all(node["ManagerStatus"] in ("Leader", "Reachable") for node in nodes(first)), timeout=90)
+    admin = deploying.RemoteProject(first, home / "shop", deploying.laptop(lab, home, first))
+    admin.type("ssh-keygen -q -t ed25519 -N '' -f ci")
+    return admin
 
 
 @pytest.fixture
@@ -114,14 +114,11 @@ def test_the_file_follows_a_restart_a_demotion_and_a_promotion(lab, admin, ci):
     ci.type(f"{READ} --host ssh://swarm-access@{third.address}")
 
 
+@pytest.mark.ends_lab
 def test_reset_removes_the_user_but_not_another_of_that_name(lab, admin):
     third = lab.host("host3")
     third.exec("userdel --force swarm-access && useradd swarm-access")
-    try:
-        play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
-        traces = "getent passwd swarm-access; getent group swarm-access; ls -d /var/lib/swarm-a* /usr/local/sbin/swarm*"
-        assert not admin.manager.exec(traces, check=False).out
-        assert ":/home/swarm-access:" in third.exec("getent passwd swarm-access").out
-    finally:
-        third.exec("userdel swarm-access", check=False)
-        play("site.yml", "--skip-tags", "cluster")
+    play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
+    traces = "getent passwd swarm-access; getent group swarm-access; ls -d /var/lib/swarm-a* /usr/local/sbin/swarm*"
+    assert not admin.manager.exec(traces, check=False).out
+    assert ":/home/swarm-access:" in third.exec("getent passwd swarm-access").out

@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 
-from tests.support.clusterkit import cluster, nodes, outside, with_agents
+from tests.support.clusterkit import cluster, nodes, promote_workers
 from tests.support.knot import Knot
 from tests.support.pebble import Pebble
 from tests.support.routers import Connection, ask, routers
@@ -17,17 +17,10 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 SHOP, BLOG = "shop.example.com", "blog.example.com"
 
 
-@contextlib.contextmanager
-def names_on(lab, addresses):
+def give_names(lab, addresses):
     """Let the hosts resolve these names."""
-    lines = "".join(f"{address} {name}\n" for name, address in addresses.items())
     for host in lab:
-        host.exec("cat >> /etc/hosts", stdin=lines)
-    try:
-        yield
-    finally:
-        for host in lab:
-            host.exec("""kept=$(grep -v 'example.com$' /etc/hosts); echo "$kept" > /etc/hosts""")
+        host.exec("cat >> /etc/hosts", stdin="".join(f"{address} {name}\n" for name, address in addresses.items()))
 
 
 def certificates(hosts, name, trust):
@@ -54,37 +47,32 @@ def check_wildcard(lab, first, ca, trust, folder):
 
 
 def test_all_hosts_serve_one_certificate_through_a_renewal_and_the_loss_of_the_leader(lab, tmp_path):
-    first, second, third = cluster(with_agents(lab)), lab.host("host2"), lab.host("host3")
-    first.docker("node promote host2 host3")
-    eventually(lambda: sorted(node["ManagerStatus"] for node in nodes(first)) == ["Leader", "Reachable", "Reachable"])
+    first, second, third = cluster(lab), lab.host("host2"), lab.host("host3")
+    promote_workers(first)
     addresses = {SHOP: second.address, BLOG: third.address}
-    with Pebble(tmp_path, 80, address=lab.machine_address) as ca, routers(first, lab), names_on(lab, addresses):
-        try:
-            ca.lookup = lambda name: [addresses[name]] if name in addresses else []
-            trust = ssl.create_default_context(cadata=ca.root)
-            settings = f"acme.directory=https://{ca.address}:{ca.port}/dir acme.ca=@/dev/stdin"
-            first.exec(f"swarmctl route set {settings}", stdin=(tmp_path / "cert.pem").read_text())
+    give_names(lab, addresses)
+    with Pebble(tmp_path, 80, address=lab.machine_address) as ca, routers(first, lab):
+        ca.lookup = lambda name: [addresses[name]] if name in addresses else []
+        trust = ssl.create_default_context(cadata=ca.root)
+        settings = f"acme.directory=https://{ca.address}:{ca.port}/dir acme.ca=@/dev/stdin"
+        first.exec(f"swarmctl route set {settings}", stdin=(tmp_path / "cert.pem").read_text())
 
-            first.docker(f"service create --detach --name shop --replicas 3 --label swarm.http.host={SHOP} whoami")
-            eventually(lambda: second.exec(f"swarmctl route ls {SHOP}", check=False).code == 0)
-            (issued,) = certificates(lab, SHOP, trust)
+        first.docker(f"service create --detach --name shop --replicas 3 --label swarm.http.host={SHOP} whoami")
+        eventually(lambda: second.exec(f"swarmctl route ls {SHOP}", check=False).code == 0)
+        (issued,) = certificates(lab, SHOP, trust)
 
-            third.exec(f"swarmctl route renew {SHOP}")
-            (renewed,) = certificates(lab, SHOP, trust)
-            assert renewed != issued
-            check_wildcard(lab, first, ca, trust, tmp_path)
+        third.exec(f"swarmctl route renew {SHOP}")
+        (renewed,) = certificates(lab, SHOP, trust)
+        assert renewed != issued
+        check_wildcard(lab, first, ca, trust, tmp_path)
 
-            leader = lab.host(next(node["Hostname"] for node in nodes(first) if node["ManagerStatus"] == "Leader"))
-            assert leader.name != third.name
-            ca.process.send_signal(signal.SIGSTOP)
-            labels = f"--label swarm.http.host={BLOG} --constraint node.hostname==host3"
-            first.docker(f"service create --detach --name blog {labels} whoami")
-            eventually(lambda: leader.exec(f"ss -Htn state established 'dport = {ca.port}'").out)
-            leader.kill()
-            ca.process.send_signal(signal.SIGCONT)
-            eventually(lambda: third.exec(f"swarmctl route ls {BLOG}", check=False).code == 0, timeout=120)
-            assert len(certificates([host for host in lab if host.name != leader.name], BLOG, trust)) == 1
-        finally:
-            lab.restore()
-            eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-            outside(lab)
+        leader = lab.host(next(node["Hostname"] for node in nodes(first) if node["ManagerStatus"] == "Leader"))
+        assert leader.name != third.name
+        ca.process.send_signal(signal.SIGSTOP)
+        labels = f"--label swarm.http.host={BLOG} --constraint node.hostname==host3"
+        first.docker(f"service create --detach --name blog {labels} whoami")
+        eventually(lambda: leader.exec(f"ss -Htn state established 'dport = {ca.port}'").out)
+        leader.kill()
+        ca.process.send_signal(signal.SIGCONT)
+        eventually(lambda: third.exec(f"swarmctl route ls {BLOG}", check=False).code == 0, timeout=120)
+        assert len(certificates([host for host in lab if host.name != leader.name], BLOG, trust)) == 1

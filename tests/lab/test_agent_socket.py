@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.clusterkit import outside, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import Played, play
 from tests.support.waiting import eventually
@@ -19,15 +17,11 @@ CONFIG = "/etc/swarm-agent/agent.toml"
 
 
 @pytest.fixture(scope="module")
-def host(lab: Lab) -> Iterator[Host]:
+def host(lab: Lab) -> Host:
     """A host in no cluster, with the container `tool`, which mounts the socket."""
-    outside(with_agents(lab))
     host = lab.host("host3")
     host.engine(f"run --detach --name tool --restart always --volume {SOCKET}:/api.sock alpine sleep 1d")
-    yield host
-    lab.restore()
-    host.exec("systemctl start swarm-agent", timeout=120)
-    host.engine("rm --force tool")
+    return host
 
 
 def ping(host: Host) -> str:

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.support.clusterkit import nodes, outside, running, tasks, with_agents
+from tests.support.clusterkit import nodes, running, tasks
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -20,7 +20,6 @@ SAY = "echo to-stdout $HOSTNAME; echo to-stderr >&2; exec sleep 1d"
 @pytest.fixture(scope="module")
 def hosts(lab: Lab) -> list[Host]:
     """host1 is the leader, host2 a follower and host3 a worker. `talk` has one task on each."""
-    outside(with_agents(lab))
     first, second, third = lab
     first.docker("swarm", "init", "--advertise-addr", first.address)
     for role, host in (("manager", second), ("worker", third)):
@@ -28,9 +27,7 @@ def hosts(lab: Lab) -> list[Host]:
         host.docker("swarm", "join", "--token", token.out, f"{first.address}:2377")
     first.docker("service", "create", "--detach", "--mode", "global", "--name", "talk", "alpine", "sh", "-c", SAY)
     eventually(lambda: len(running(first, "talk")) == 3)
-    yield [first, second, third]
-    lab.restore()
-    outside(lab)
+    return [first, second, third]
 
 
 def task_on(host: Host, where: Host, service: str = "talk") -> dict[str, str]:

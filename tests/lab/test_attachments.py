@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.support.clusterkit import cluster, running, with_agents
+from tests.support.clusterkit import cluster, running
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -17,20 +17,12 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(180)]
 def hosts(lab: Lab) -> list[Host]:
     """A manager and two workers, an attachable network `open` with a service, and a non-attachable one, `closed`."""
 
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("network create --driver overlay --attachable open")
     first.docker("network create --driver overlay closed")
     first.docker("service create --detach --name web --network open --replicas 2 whoami")
     eventually(lambda: len(running(first, "web")) == 2)
-    yield list(lab)
-    for host in lab:
-        names = [
-            n
-            for n in host.engine("ps -a --format {{.Names}}").lines
-            if n in ("one", "two", "three", "joiner", "chosen")
-        ]
-        if names:
-            host.engine("rm", "-f", *names)
+    return list(lab)
 
 
 def run(host: Host, name: str, *options: str) -> str:

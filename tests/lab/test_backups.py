@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from tests.support import clusterkit, postgres, programs, s3
+from tests.support import clusterkit, postgres, quick_restic, s3
 from tests.support.clusterkit import running, task_containers
 from tests.support.labkit import run
 from tests.support.waiting import eventually
@@ -23,20 +23,12 @@ ON_HOST2 = ("--constraint", "node.labels.data==yes")
 
 @pytest.fixture(scope="module")
 def first(lab):
-    first = clusterkit.cluster(clusterkit.with_agents(lab))
-    old = programs.from_debian("restic", "usr/bin/restic", "bookworm").parent / "usr/bin/restic"
+    first = clusterkit.cluster(lab)
+    old = quick_restic.of_debian("bookworm").parent / "usr/bin/restic"
     shutil.copy(old, s3.path_on(lab.host("host2"), "/usr/local/bin/restic"))
     first.docker("secret create password -", stdin=f"{PASSWORD}\n")
     first.docker("node update --label-add data=yes host2")
-    yield first
-    lab.restore()
-    for host in lab:
-        eventually(lambda host=host: host.docker("info", check=False).code == 0)
-    clusterkit.outside(lab)
-    for host in lab:
-        host.exec(f"docker volume ls -q -f name=^bk | xargs -r docker volume rm; rm -rf {HOME}/* {FOLDER}")
-        host.exec("rm -f /usr/local/bin/restic")
-        host.engine("image", "rm", postgres.IMAGE, check=False)
+    return first
 
 
 @pytest.fixture(scope="module")
@@ -229,8 +221,7 @@ def sftp(first):
     key = first.exec("cd ~keeper/.ssh; cp -p key.pub authorized_keys; cat key").out
     known = first.exec(f"ssh-keyscan {first.address}").out
     first.docker("secret create ssh -", stdin=f"{key}\n{known}\n")
-    yield f"sftp://keeper@{first.address}:22/store", key, known
-    first.exec("loginctl terminate-user keeper; userdel -rf keeper", check=False)
+    return f"sftp://keeper@{first.address}:22/store", key, known
 
 
 def test_sftp_works_with_both_versions_and_checks_the_server(lab, first, sftp):

@@ -3,12 +3,14 @@
 Compose uses the plain engine of one lab host, which gets a copy of the project at the same path.
 """
 
+import shutil
 import subprocess
 
 import pytest
 
 from tests.docs_commands import commands
-from tests.support import deploying, programs
+from tests.support import deploying, programs, stand_ins
+from tests.support.labkit import ROOT
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -43,8 +45,7 @@ class Pair(deploying.Project):
 
 @pytest.fixture(scope="module")
 def manager(lab):
-    with deploying.project_cluster(lab) as first:
-        yield first
+    return deploying.project_cluster(lab)
 
 
 @pytest.fixture
@@ -163,3 +164,13 @@ def test_shop(pair, lab, tmp_path):
     user = deploying.RemoteProject(pair.manager, pair.folder, deploying.laptop(lab, tmp_path, pair.manager))
     user.type(script.replace("/srv/shop/uploads", folders["/uploads"]))
     assert pair.inside("app", look) == [before]
+
+
+def test_example(pair, lab):
+    """examples/notes is an ordinary Compose project."""
+    shutil.copytree(ROOT / "examples" / "notes", pair.folder)
+    pair.write(".env", "DB_PASSWORD=secret\n")
+    stand_ins.load(lab.home, pair.manager.name)
+    pair.compose("up", "--wait")
+    address = pair.compose("port", "web", "8000")
+    assert pair.manager.exec(f"curl -sS -d 'buy milk' {address}; curl -sS {address}").out == "saved\nNotes\n- buy milk"

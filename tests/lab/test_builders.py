@@ -13,7 +13,7 @@ from tests.support.playbooks import play
 from tests.support.private_engine import PrivateEngine
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 
 COMPOSE = """
 services:
@@ -43,13 +43,13 @@ def pipeline():
 @pytest.fixture(scope="module")
 def stall(lab, tmp_path_factory):
     """host1 and host2 are managers."""
-    with project_cluster(lab) as first:
-        first.docker("node promote host2")
-        project = Project(first, tmp_path_factory.mktemp("builders") / "stall")
-        project.write("compose.yaml", COMPOSE)
-        project.write("web/Dockerfile", "FROM tiny:1\nCOPY version /version\n")
-        project.write("pages/index", "page ")
-        yield project
+    first = project_cluster(lab)
+    first.docker("node promote host2")
+    project = Project(first, tmp_path_factory.mktemp("builders") / "stall")
+    project.write("compose.yaml", COMPOSE)
+    project.write("web/Dockerfile", "FROM tiny:1\nCOPY version /version\n")
+    project.write("pages/index", "page ")
+    return project
 
 
 def shown(project):

@@ -1,19 +1,17 @@
 """A host is lost for good, and all that remains are the backups that the other hosts keep."""
 
 import re
-from contextlib import closing
 
 import pytest
 import yaml
 
-from tests.support import clusterkit, story
+from tests.support import clusterkit
 from tests.support.clusterkit import task_containers
-from tests.support.faults import WAIT, is_whole
+from tests.support.faults import WAIT
 from tests.support.playbooks import play
-from tests.support.records import Site
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.ends_lab, pytest.mark.timeout(1800)]
 
 HOME = "/var/lib/docker/swarm-volumes"
 PASSWORD = "password-of-the-lab\n"
@@ -32,50 +30,20 @@ def backup_hosts(manager, command):
     return {copy["Hostname"] for copy in ctl(manager, f"{command} --json").json["Copies"]}
 
 
-def test_one_command_brings_the_example_back_after_its_builder_and_database_host_is_lost(lab, tmp_path):
-    first, second, _ = lab
-    with story.deployed(lab, tmp_path) as reader:
-        assert first.engine("images --quiet swarm-build/notes").out, "host1 is not the builder"
-        first.docker("node promote host2 host3")
-        eventually(lambda: is_whole(first), WAIT)
-        reader.type("swarm volume move notes_data host1")
-        reader.type("swarm volume backup notes_data")
-        root = ctl(first, "route ca").out
-        first.kill()
-        eventually(lambda: states(second)["host1"] == "Down", WAIT)
-        assert "notes_data: recovered on host" in ctl(second, "volume recover host1 --yes").out
-
-        def notes():
-            with closing(Site(second, root)) as site:
-                return site.ask("GET")[1]
-
-        eventually(lambda: "- buy milk" in notes(), WAIT)
-        eventually(lambda: backup_hosts(second, "volume backups notes_data") >= {"host2", "host3"})
-
-
 @pytest.fixture
 def first(lab):
     """The only manager, with autolock, state backups and the volume `lostdata`."""
-    first, inventory = clusterkit.cluster(clusterkit.with_agents(lab)), lab.home.inventory.read_text()
-    try:
-        first.docker("swarm update --autolock")
-        first.docker("secret create password -", stdin=PASSWORD)
-        first.docker("node update --label-add data=yes host1")
-        options = ["--constraint=node.labels.data==yes", "--mount=src=lostdata,dst=/data", *LABELS]
-        clusterkit.create(first, "db", *options)
-        clusterkit.create(first, "web", "--constraint=node.hostname==host3")
-        ctl(first, "state set --repository cluster --password password")
-        first.engine("exec", *task_containers(first, "db"), "sh", "-c", "echo rows > /data/file")
-        ctl(first, "volume backup lostdata")  # the state backup does not know of this one
-        yield first
-    finally:
-        lab.home.inventory.write_text(inventory)
-        lab.restore()
-        for host in lab:
-            eventually(lambda host=host: host.docker("info", check=False).code == 0)
-        clusterkit.outside(lab)
-        for host in lab:
-            host.exec(f"docker volume rm --force lostdata; rm -rf {HOME}/*")
+    first = clusterkit.cluster(lab)
+    first.docker("swarm update --autolock")
+    first.docker("secret create password -", stdin=PASSWORD)
+    first.docker("node update --label-add data=yes host1")
+    options = ["--constraint=node.labels.data==yes", "--mount=src=lostdata,dst=/data", *LABELS]
+    clusterkit.create(first, "db", *options)
+    clusterkit.create(first, "web", "--constraint=node.hostname==host3")
+    ctl(first, "state set --repository cluster --password password")
+    first.engine("exec", *task_containers(first, "db"), "sh", "-c", "echo rows > /data/file")
+    ctl(first, "volume backup lostdata")  # the state backup does not know of this one
+    return first
 
 
 def restore(tmp_path, *options):
@@ -148,13 +116,9 @@ def test_a_worker_replaces_the_only_manager_and_a_recovery_names_a_lost_image(la
 
 def test_a_proof_gets_an_image_that_no_registry_has_from_another_host(lab, first):
     first.engine("build --tag proved -", stdin="FROM alpine\nRUN touch /built\n")
-    try:
-        command = "--label-add=swarm.backup.verify_command=test -f /built && grep rows /data/file"
-        first.docker("service", "update", "--no-resolve-image", "--image=proved", command, "db", timeout=120)
-        (peer,) = eventually(lambda: backup_hosts(first, "volume backups lostdata") - {"host1"})
-        assert not lab.host(peer).engine("images --quiet proved").out
-        first.docker(f"node update --label-add data=yes {peer}")
-        assert "checked" in ctl(first, f"volume verify lostdata --node {peer}").out
-    finally:
-        for host in lab:
-            host.engine("rmi --force proved", check=False)
+    command = "--label-add=swarm.backup.verify_command=test -f /built && grep rows /data/file"
+    first.docker("service", "update", "--no-resolve-image", "--image=proved", command, "db", timeout=120)
+    (peer,) = eventually(lambda: backup_hosts(first, "volume backups lostdata") - {"host1"})
+    assert not lab.host(peer).engine("images --quiet proved").out
+    first.docker(f"node update --label-add data=yes {peer}")
+    assert "checked" in ctl(first, f"volume verify lostdata --node {peer}").out

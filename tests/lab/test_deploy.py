@@ -32,9 +32,9 @@ secrets:
 
 @pytest.fixture
 def manager(lab, tmp_path):
-    with deploying.project_cluster(lab) as first:
-        postgres.build(first, tmp_path / "postgres")
-        yield first
+    first = deploying.project_cluster(lab)
+    postgres.build(first, tmp_path / "postgres")
+    return first
 
 
 @pytest.fixture

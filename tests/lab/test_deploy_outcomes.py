@@ -26,8 +26,7 @@ IDLE = {"image": "alpine", **SLEEP}
 
 @pytest.fixture(scope="module")
 def manager(lab):
-    with deploying.project_cluster(lab) as first:
-        yield first
+    return deploying.project_cluster(lab)
 
 
 @pytest.fixture
@@ -153,7 +152,7 @@ def test_images_are_for_the_hosts_and_folders_work_on_any(manager, project):
     assert shop.inside("app", "cat /site/a") == ["content"]
 
 
-def test_a_project_that_the_last_release_deployed_keeps_its_tasks(manager, project, tmp_path_factory):
+def test_a_project_that_the_command_of_0_5_deployed_keeps_its_tasks(manager, project, tmp_path_factory):
     job = {"build": "app", "command": "true", "volumes": ["data:/d"]}
     after = {"job": {"condition": "service_completed_successfully"}}
     web = {**SLEEP, "build": "app", "volumes": ["./conf:/c:ro"], "ports": ["127.0.0.1:8110:80"], "depends_on": after}
@@ -228,6 +227,7 @@ def test_a_guarded_path_stays_closed_while_it_moves_to_another_service(manager, 
             assert process.returncode == 0, process.stdout.read()
 
 
+@pytest.mark.ends_lab
 def test_folders_last_through_an_import_a_prune_a_drain_a_reboot_a_rename_and_a_restore(lab, manager, project):
     manager.docker("secret create password -", stdin="for the backups\n")
     backups = {"swarm.backup.repository": "/var/backups/site", "swarm.backup.password": "password"}
@@ -272,14 +272,27 @@ def test_folders_last_through_an_import_a_prune_a_drain_a_reboot_a_rename_and_a_
     eventually(lambda: site.inside("app", look) == ["ab2"], 180)
 
     project("site", {"renamed": app}).deploy("--prune")
-    try:
-        manager.exec("swarmctl volume backup site.data", timeout=240)
-        site.inside("renamed", "rm /up/new")
-        manager.exec("swarmctl volume restore site.data --yes", timeout=240)
-        eventually(lambda: site.inside("renamed", look) == ["ab2"], 120)
-    finally:
-        owner.exec("rm -rf /var/backups/site")
+    manager.exec("swarmctl volume backup site.data", timeout=240)
+    site.inside("renamed", "rm /up/new")
+    manager.exec("swarmctl volume restore site.data --yes", timeout=240)
+    eventually(lambda: site.inside("renamed", look) == ["ab2"], 120)
     manager.docker("stack rm site")
     for host in lab:
         eventually(lambda host=host: not host.engine("ps -aq --filter label=swarm.content.image").out)
         eventually(lambda host=host: not host.engine("volume ls -q --filter label=swarm.content.task").out)
+
+
+def test_a_project_with_a_fixed_host_keeps_its_data_and_gets_a_url(lab, manager, project):
+    note, service = "/var/lib/docker/volumes/app_data/_data/note", {"image": "whoami", "volumes": ["data:/d"]}
+    lab.host("host3").engine("run --rm -v app_data:/d alpine sh -c 'echo stale > /d/note'")
+    fixed = {"labels": {"swarm.volumes": "local"}, "deploy": {"placement": {"constraints": ["node.hostname==host2"]}}}
+    project("app", {"web": service | fixed}, volumes={"data": None}).deploy()
+    lab.host("host2").exec(f"echo current > {note}")
+    labels = {"swarm.http.host": "app.test", "swarm.http.port": "80"}
+    app = project("app", {"web": service | {"labels": labels}}, volumes={"data": None})
+    with routers(manager, [manager]):
+        output = app.deploy()
+        assert "swarm.volumes=managed" in output and "  web  https://app.test/" in output.splitlines()
+        assert [task["node"] for task in app.running("web")] == ["host2"]
+        assert lab.host("host2").exec(f"cat {note}").out == "current"
+        assert "no changes" in app.deploy()

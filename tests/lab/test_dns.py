@@ -8,7 +8,7 @@ import pytest
 from dnslib import DNSRecord
 
 from swarm_agent.resolvers import nameservers
-from tests.support.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -49,7 +49,7 @@ def look_up(host: Host, service: str, *names: str) -> dict[str, list[str] | int]
 @pytest.fixture(scope="module")
 def host1(lab: Lab) -> Host:
     """A cluster with networks front and back: `web` on front, `db` on back, `both` on both, a task per host each."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     for network in ("front", "back"):
         first.docker("network", "create", "--driver", "overlay", "--attachable", network)
     for name, *options in (
@@ -58,12 +58,7 @@ def host1(lab: Lab) -> Host:
         ("both", "--network", "front", "--network", "back", "--hostname", "both-{{.Node.Hostname}}"),
     ):
         first.docker("service", "create", BRIEFLY, "--name", name, "--mode", "global", *options, "whoami", timeout=120)
-    yield first
-    lab.restore()
-    eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-    outside(lab)
-    for network in ("front", "back"):
-        first.docker("network", "rm", network, check=False)
+    return first
 
 
 def addresses(host1: Host, service: str, network: str) -> list[str]:

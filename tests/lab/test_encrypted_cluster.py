@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.clusterkit import cluster, nodes, outside, with_agents
+from tests.support.clusterkit import cluster, nodes
 from tests.support.playbooks import play
 from tests.support.routers import Clients, ask, routers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 
 SHOP, PORT, WAIT = "shop.test", 8080, 120
 CLOSED = "INPUT -p udp --dport 4790 -j DROP"
@@ -36,20 +36,15 @@ print(*found)
 @pytest.fixture(scope="module")
 def site(lab):
     """`shop` runs on host2, and `app` on host3, which is the router."""
-    first = cluster(with_agents(lab))
-    try:
-        with routers(first, [lab.host("host3")]) as trust:
-            first.docker("network create --driver overlay back")
-            options = f"--network back --label swarm.http.host={SHOP} --publish {PORT}:80"
-            for name, host, more in (("shop", "host2", options), ("app", "host3", "--network back")):
-                place = f"--constraint node.hostname=={host} --update-monitor 200ms"
-                first.docker(f"service create --name {name} {place} {more} whoami", timeout=WAIT)
-            eventually(lambda: ask(lab.host("host3"), SHOP, trust), WAIT)
-            yield SimpleNamespace(first=first, trust=trust)
-    finally:
-        lab.restore()
-        eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab), WAIT)
-        outside(lab)
+    first = cluster(lab)
+    with routers(first, [lab.host("host3")]) as trust:
+        first.docker("network create --driver overlay back")
+        options = f"--network back --label swarm.http.host={SHOP} --publish {PORT}:80"
+        for name, host, more in (("shop", "host2", options), ("app", "host3", "--network back")):
+            place = f"--constraint node.hostname=={host} --update-monitor 200ms"
+            first.docker(f"service create --name {name} {place} {more} whoami", timeout=WAIT)
+        eventually(lambda: ask(lab.host("host3"), SHOP, trust), WAIT)
+        yield SimpleNamespace(first=first, trust=trust)
 
 
 def readable(lab, site):

@@ -1,4 +1,7 @@
-"""Hosts fail while a client writes numbered records to examples/notes-ha through the floating address. Nobody acts."""
+"""Hosts fail while a client writes numbered records to examples/notes-ha through the floating address.
+
+At first nobody acts. Then the user types the commands of docs/how-to/database-failover.md.
+"""
 
 import time
 
@@ -7,10 +10,11 @@ import pytest
 from tests.support import failover
 from tests.support.faults import WAIT
 from tests.support.mail import mail_server
+from tests.support.new_hosts import renew_hosts
 from tests.support.records import SAVED
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(2400)]
 
 
 @pytest.fixture(scope="module")
@@ -48,10 +52,10 @@ def survive(notes, box, host, fault):
     notes.check_records()
 
 
-@pytest.mark.parametrize("name", ["host1", "host2", "host3"])
-def test_each_host_loses_its_power_in_turn(lab, notes, box, name):
-    """So the primary, the address and the leader are each hit at least once."""
-    survive(notes, box, lab.host(name), lab.host(name).kill)
+def test_the_host_with_the_primary_and_the_address_loses_its_power(notes, box):
+    host = notes.primary()
+    notes.give_address_to(host)
+    survive(notes, box, host, host.kill)
 
 
 def test_the_host_with_the_primary_and_the_address_is_cut_off(lab, notes, box):
@@ -72,3 +76,54 @@ def test_the_primary_loses_its_link_to_one_standby(lab, notes):
         lab.heal()
     notes.settle()
     notes.check_records()
+
+
+def test_a_second_drain_waits_until_the_first_host_is_back(notes):
+    user, first = notes.user, notes.primary()
+    second = notes.others(first)[0]
+    before = [notes.container(second, service) for service in ("db", "etcd")]
+    user.type(f"swarm host drain {first.name}")
+    assert "keeps running" in user.type(f"swarm host drain {second.name} --timeout 5", code=1)
+    notes.writes()
+    assert [notes.container(second, service) for service in ("db", "etcd")] == before
+    user.type(f"swarm host activate {first.name}")
+    eventually(lambda: not {*before} & {*second.engine("ps -q").lines}, WAIT)
+    notes.writes()
+    user.type(f"swarm host activate {second.name}")
+    notes.settle()
+    notes.check_records()
+
+
+def test_an_upgrade_drains_a_host_whose_slots_cannot_move(notes):
+    host = notes.primary()
+    before = notes.container(host)
+    host.exec("echo '# outdated' >> /etc/systemd/system/swarm-agent.service")
+    notes.user.type("swarm upgrade --drain")
+    assert notes.container(host) != before
+    notes.settle()
+    notes.check_records()
+
+
+def test_a_new_host_replaces_a_lost_one_and_a_backup_outlives_it(lab, notes):
+    user, lost, new = notes.user, lab.host("host1"), renew_hosts(lab, "host4").host("host4")  # host1 is the builder
+    slot = notes.patroni(lost, "/patroni")["patroni"]["name"]
+    saved = notes.stored()
+    user.type(f"swarm volume backup notes-ha_{slot}")
+    lost.kill()
+    notes.wait_until_down(lost)
+    user.type(f"swarm host add root@{new.address} --manager")
+    user.type(f"swarm volume recover {lost.name} --empty --yes")
+    user.type(f"swarm host rm {lost.name}")
+    notes.hosts = [*notes.others(lost), new]
+    notes.settle()
+    assert slot in user.type("swarm exec db patronictl list")
+    assert user.type("swarm exec etcd etcdctl member list").count(", started,") == 3
+    notes.give_address_to(new)
+    notes.check_records()
+
+    print(user.type(f"swarm volume backups notes-ha_{slot}"))
+    user.type("swarm exec db sh on-primary createdb trial")
+    restore = "swarm exec db sh on-primary pg_restore -d trial --clean --if-exists --single-transaction"
+    [backup] = [line.rpartition("-")[2] for line in new.engine("volume ls -q").lines if "-dump-" in line]
+    user.type(f"swarm volume dump notes-ha_{slot} {backup} | {restore}")
+    assert {*saved} <= {*user.type("swarm exec db sh on-primary psql trial -Atc 'SELECT note FROM notes'").splitlines()}

@@ -12,11 +12,9 @@ from tests.support.clusterkit import (
     cluster,
     http,
     nodes,
-    outside,
     running,
     task_containers,
     tasks,
-    with_agents,
 )
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
@@ -32,15 +30,12 @@ REPLICAS = 4
 @pytest.fixture(scope="module")
 def host1(lab: Lab) -> Host:
     """The manager of a cluster that runs `web` (four tasks, published) on three hosts."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker(
         f"service create {BRIEFLY} --name web --replicas {REPLICAS} --restart-delay 0s --publish {PORT}:80 whoami",
         timeout=120,
     )
-    yield first
-    lab.restore()
-    eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-    outside(lab)
+    return first
 
 
 def all_run(host1: Host) -> bool:

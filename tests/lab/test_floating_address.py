@@ -24,11 +24,10 @@ TRACES = "ls -d /etc/swarm-agent/{floating,address*} /run/swarm-address /etc/sys
 
 @pytest.fixture(scope="module")
 def user(lab, tmp_path_factory):
-    with failover.initialized(lab, tmp_path_factory.mktemp("user")) as user:
-        lab.images("whoami")
-        options = "--no-resolve-image --mode global -p 8080:80 -l swarm.http.host=web.test"
-        user.manager.docker(f"service create -d --name web {options} whoami", timeout=WAIT)
-        yield user
+    user = failover.initialized(lab, tmp_path_factory.mktemp("user"))
+    options = "--no-resolve-image --mode global -p 8080:80 -l swarm.http.host=web.test"
+    user.manager.docker(f"service create -d --name web {options} whoami", timeout=WAIT)
+    return user
 
 
 @pytest.fixture
@@ -189,27 +188,23 @@ def test_addresses_that_cannot_work_are_refused_before_any_change(lab, user, hol
         assert not any(played.changed.values())
 
 
+@pytest.mark.ends_lab
 def test_it_works_beside_a_firewall_and_another_keepalived_and_gives_all_back(lab, user, holder):
     host, theirs = next(host for host in lab if host is not holder), lab.home.load().network[201]
     same_id = host.exec("grep virtual_router_id /etc/swarm-agent/floating/keepalived.conf").out
     config = f"vrrp_instance own {{\ninterface eth0\n{same_id}\nversion 3\nvirtual_ipaddress {{\n{theirs}\n}}\n}}\n"
-    try:
-        host.exec("cat > /etc/keepalived/keepalived.conf && systemctl start keepalived", stdin=config)
-        host.exec("for port in 22 2377 7946 4789; do ufw allow $port; done; ufw logging off; ufw --force enable")
-        eventually(lambda: "do not hear each other" in problem(holder) or only_holder(lab) is host, WAIT)
-        changed = site(user, floating(lab).address, "-e", "swarm_cluster_address=eth0").changed
-        assert [name for name, count in changed.items() if count] == [host.name]
-        holder.docker(f"node update --availability drain {host.name}")
-        eventually(lambda: only_holder(lab) is not host, WAIT)
+    host.exec("cat > /etc/keepalived/keepalived.conf && systemctl start keepalived", stdin=config)
+    host.exec("for port in 22 2377 7946 4789; do ufw allow $port; done; ufw logging off; ufw --force enable")
+    eventually(lambda: "do not hear each other" in problem(holder) or only_holder(lab) is host, WAIT)
+    changed = site(user, floating(lab).address, "-e", "swarm_cluster_address=eth0").changed
+    assert [name for name, count in changed.items() if count] == [host.name]
+    holder.docker(f"node update --availability drain {host.name}")
+    eventually(lambda: only_holder(lab) is not host, WAIT)
 
-        site(user, "", "--limit", host.name)
-        assert host.exec("bash", "-c", f"{TRACES}; ufw status | grep -F 224.0.0.", check=False).out == ""
-        assert holders(lab, theirs) == [host.name]
-    finally:
-        host.exec("systemctl stop keepalived; rm /etc/keepalived/keepalived.conf; ufw --force reset")
+    site(user, "", "--limit", host.name)
+    assert host.exec("bash", "-c", f"{TRACES}; ufw status | grep -F 224.0.0.", check=False).out == ""
+    assert holders(lab, theirs) == [host.name]
 
-
-def test_a_reset_gives_the_address_up(lab, user):
     assert holders(lab, floating(lab).address)
     play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
     assert not holders(lab, floating(lab).address)

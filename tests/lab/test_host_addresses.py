@@ -13,7 +13,7 @@ from collections import Counter
 import pytest
 from dnslib import DNSRecord
 
-from tests.support.clusterkit import cluster, create, http, outside, running, task_containers, with_agents
+from tests.support.clusterkit import cluster, create, http, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
@@ -36,12 +36,10 @@ print(json.dumps([address(name) for name in sys.argv[1:]]))
 @pytest.fixture(scope="module")
 def host1(lab: Lab):
     """A cluster with the network front, and the service web on host2."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("network create --driver overlay front")
     serve(first, "web", "host2", "--network", "front")
-    yield first
-    lab.restore()
-    outside(lab)
+    return first
 
 
 def serve(host1: Host, name: str, where: str, *options: str) -> None:

@@ -13,7 +13,7 @@ import time
 
 import pytest
 
-from tests.support.clusterkit import BRIEFLY, cluster, http, nodes, running, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, http, nodes, running
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -42,7 +42,7 @@ def all_ready(manager: Host, lab: Lab) -> bool:
 
 
 def test_a_hostile_member_does_not_disrupt_the_cluster(lab: Lab) -> None:
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("node promote host2 host3")
     first.docker(f"service create {BRIEFLY} --name honest --replicas 3 --publish 8080:80 whoami", timeout=120)
     honest = {task["id"] for task in running(first, "honest")}

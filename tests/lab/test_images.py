@@ -12,18 +12,18 @@ from pathlib import Path
 import pytest
 
 from tests.support import registry, tiny
-from tests.support.clusterkit import BRIEFLY, cluster, running, task_containers, tasks, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, running, task_containers, tasks
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 from tests.unit.collection.conftest import run_module
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.usefixtures("classic_store")]
+pytestmark = [pytest.mark.lab(store="classic"), pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
 def first(lab: Lab) -> Host:
     """A manager of three hosts."""
-    return cluster(with_agents(lab))
+    return cluster(lab)
 
 
 def build(host: Host, tag: str, content: str, megabytes: int = 2) -> str:

@@ -77,7 +77,8 @@ def add_key(lab, boss, name, options):
 @pytest.fixture(scope="module")
 def team(lab, tmp_path_factory):
     home = tmp_path_factory.mktemp("team")
-    with deploying.project_cluster(lab) as leader, contextlib.ExitStack() as logins:
+    leader = deploying.project_cluster(lab)
+    with contextlib.ExitStack() as logins:
         leader.docker("node promote host2 host3")
         follower, variables = lab.host("host2"), deploying.laptop(lab, home, leader)
         boss, other = (deploying.RemoteProject(leader, home / name, variables) for name in ("shop", "shop_vault"))
@@ -370,8 +371,8 @@ def test_a_deploy_key_has_the_verbs_of_daily_work(team):
     assert marks["backup"] in team.boss.type(f"{restore} >&2; swarm volume export shop_restored - | tar -xO")
 
 
+@pytest.mark.ends_lab
 def test_the_same_calls_work_on_a_keys_own_stack_and_delete_no_data(team):
-    """It removes the stack, so it is the last test."""
     answers = sweep(team.callers["deploy follower"], api_sweep.requests(team.shop, "shop"))
     assert not [leak for _, answer in answers for leak in team.leaks(answer)]
     assert team.shop.marks_in(b"".join(answer.body for _, answer in answers)) >= {"config", "variable", "label", "log"}

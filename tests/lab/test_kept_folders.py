@@ -11,7 +11,7 @@ from tests.support.commits import PORT, Commits, session
 from tests.support.deploying import deploy
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.ends_lab, pytest.mark.timeout(900)]
 
 PGDATA = "/var/lib/postgresql/data"
 VOLUME = "kept_db.1.var.lib.postgresql.data"
@@ -21,11 +21,9 @@ QUICKLY = {"update_config": {"monitor": "2s"}, "rollback_config": {"monitor": "1
 
 @pytest.fixture
 def manager(lab):
-    with deploying.project_cluster(lab) as first:
-        first.docker("swarm update --task-history-limit 1")  # old containers go at once
-        yield first
-    for host in lab:
-        host.exec(f"rm -rf {BACKUPS}")
+    first = deploying.project_cluster(lab)
+    first.docker("swarm update --task-history-limit 1")  # old containers go at once
+    return first
 
 
 @pytest.fixture

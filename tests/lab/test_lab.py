@@ -17,7 +17,7 @@ from tests.support.waiting import eventually
 
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home  # isort: skip (labkit finds it)
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab(installed=False)]
 
 COMMAND = str(ROOT / "tests" / "lab" / "lab")
 
@@ -244,11 +244,7 @@ def test_the_registry_serves_what_was_pushed(lab: Lab) -> None:
 
 def test_up_again_changes_nothing(lab: Lab) -> None:
     pids = {host.name: host.socket("engine.sock") for host in lab}
-    up = [COMMAND, "up", "--hosts", str(len(lab.hosts))]
-    told = run(up, timeout=300)
-    if "changed=0" not in told.out:  # an earlier version created the lab
-        told = run(up, timeout=300)
-    assert "changed=0" in told.out
+    assert "changed=0" in run([COMMAND, "up", "--hosts", str(len(lab.hosts))], timeout=300).out
     assert {host.name: host.socket("engine.sock") for host in lab} == pids
 
 

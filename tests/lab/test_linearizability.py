@@ -27,12 +27,14 @@ from dataclasses import dataclass, field
 import pytest
 
 from tests.support.apiclient import Api, ApiError, Unanswered
-from tests.support.clusterkit import nodes, outside, with_agents
+from tests.support.clusterkit import nodes
 from tests.support.labkit import Host, Lab
 from tests.support.linearizability import Operation, Read, Register, Swap, check
+from tests.support.new_hosts import new_lab
 from tests.support.waiting import eventually, until
 
 SWEEPS = int(os.environ.get("SWEEPS", "1"))
+SIZES = (3, 5) if "SWEEPS" in os.environ else (3,)  # tests/sim/test_raft_sim.py has five managers in each run
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300 + 300 * SWEEPS)]
 
@@ -233,25 +235,18 @@ async def meet_with_accidents(lab: Lab, history: History, rng: random.Random) ->
 # --- the test ---------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture(params=[3, 5], ids=["three", "five"])
-def managers(lab: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
-    """A cluster of three or five managers, with the configs. Teardown shrinks the lab back to three hosts."""
-    if request.param > len(lab.hosts):
-        lab = lab.grow(request.param)
-    with_agents(lab)
-    outside(lab)
-    first, *others = lab
-    first.docker("swarm", "init", "--advertise-addr", first.address)
-    token = first.docker("swarm join-token -q manager").out
-    for host in others:
-        host.docker("swarm", "join", "--token", token, f"{first.address}:2377")
-    for key in KEYS:
-        first.docker("config", "create", "--label", "value=none", key, "-", stdin="x")
-    yield lab
-    lab.restore()
-    eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-    outside(lab)
-    lab.shrink(3)
+@pytest.fixture(params=SIZES)
+def managers(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    """A cluster in which all hosts are managers, with the configs."""
+    with new_lab(request.param) as lab:
+        first, *others = lab
+        first.docker("swarm", "init", "--advertise-addr", first.address)
+        token = first.docker("swarm join-token -q manager").out
+        for host in others:
+            host.docker("swarm", "join", "--token", token, f"{first.address}:2377")
+        for key in KEYS:
+            first.docker("config", "create", "--label", "value=none", key, "-", stdin="x")
+        yield lab
 
 
 async def test_every_history_is_linearizable_and_no_acknowledged_write_is_lost(managers: Lab):

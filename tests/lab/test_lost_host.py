@@ -12,7 +12,7 @@ from tests.support.mail import mail_server
 from tests.support.routers import ask, routers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 
 PROJECT = """
 services:
@@ -32,28 +32,23 @@ volumes: {data: }
 @pytest.fixture(scope="module")
 def trust(lab, tmp_path_factory):
     """Everything runs on host1, which leads. `web` runs on all hosts."""
-    with project_cluster(lab) as first, routers(first, list(lab)[:2]) as trust:
-        try:
-            for name in ("host2", "host3"):
-                first.docker(f"node update --role manager --availability pause {name}")
-            eventually(lambda: [node["ManagerStatus"] for node in nodes(first)].count("Reachable") == 2, timeout=120)
-            for host in lab:
-                names = f"{first.address} one.test\n{lab.host('host2').address} two.test\n"
-                host.exec("cp /etc/hosts /root/hosts; cat >> /etc/hosts", stdin=names)
-            project = Project(first, tmp_path_factory.mktemp("lost") / "shop")
-            project.write("compose.yaml", PROJECT)
-            project.write("Dockerfile", "FROM whoami\nENV BUILT=here\n")
-            assert project.deploy().splitlines()[-1].startswith("Losing host1 would cost all data of volume shop_data")
-            for name in ("host2", "host3"):
-                first.docker(f"node update --availability active {name}")
-            first.docker("service scale shop_web=3", timeout=180)
-            first.docker("swarm update --dispatcher-heartbeat 5s")
-            yield trust
-        finally:
-            lab.restore()
-            for host in lab:
-                host.exec("test ! -f /root/hosts || cat /root/hosts > /etc/hosts; rm -f /root/hosts")
-            eventually(lambda: [nodes(host) for host in lab], timeout=120)
+    first = project_cluster(lab)
+    with routers(first, list(lab)[:2]) as trust:
+        for name in ("host2", "host3"):
+            first.docker(f"node update --role manager --availability pause {name}")
+        eventually(lambda: [node["ManagerStatus"] for node in nodes(first)].count("Reachable") == 2, timeout=120)
+        for host in lab:
+            names = f"{first.address} one.test\n{lab.host('host2').address} two.test\n"
+            host.exec("cat >> /etc/hosts", stdin=names)
+        project = Project(first, tmp_path_factory.mktemp("lost") / "shop")
+        project.write("compose.yaml", PROJECT)
+        project.write("Dockerfile", "FROM whoami\nENV BUILT=here\n")
+        assert project.deploy().splitlines()[-1].startswith("Losing host1 would cost all data of volume shop_data")
+        for name in ("host2", "host3"):
+            first.docker(f"node update --availability active {name}")
+        first.docker("service scale shop_web=3", timeout=180)
+        first.docker("swarm update --dispatcher-heartbeat 5s")
+        yield trust
 
 
 @pytest.fixture(scope="module")

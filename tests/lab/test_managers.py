@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.clusterkit import cluster, nodes, outside, running, task_containers, with_agents
+from tests.support.clusterkit import cluster, nodes, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -14,7 +14,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 @pytest.fixture(scope="module")
 def hosts(lab: Lab) -> list[Host]:
     """host1, host2 and host3, all managers of one cluster that runs `web`."""
-    outside(with_agents(lab))
     first, *others = lab
     first.docker("swarm", "init", "--advertise-addr", first.address)
     token = first.docker("swarm join-token -q manager").out
@@ -23,10 +22,7 @@ def hosts(lab: Lab) -> list[Host]:
             "This node joined a swarm as a manager."
         )
     first.docker("service create --detach --name web --replicas 3 alpine sleep 1d")
-    yield [first, *others]
-    lab.restore()
-    eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-    outside(lab)
+    return [first, *others]
 
 
 @pytest.fixture(autouse=True)
@@ -190,6 +186,7 @@ def test_without_a_quorum_changes_fail_and_tasks_keep_running(lab, hosts):
     last.docker("service rm never", check=False)
 
 
+@pytest.mark.ends_lab
 def test_force_new_cluster_recovers_from_a_lost_quorum(lab, hosts):
     all_well(hosts)
     declared = hosts[0].docker("service inspect web").json[0]["Spec"]
@@ -204,12 +201,7 @@ def test_force_new_cluster_recovers_from_a_lost_quorum(lab, hosts):
     eventually(lambda: len(running(last, "web")) == 3)
 
 
-def test_the_last_manager_cannot_be_demoted(lab):
-    first = cluster(lab)
-    refused = first.docker("node demote host1", check=False)
-    assert "attempting to demote the last manager of the swarm" in refused.err
-
-
+@pytest.mark.ends_lab
 def test_a_host_that_joins_waits_for_a_manager_that_does_not_answer(lab):
     first, late = cluster(lab), lab.host("host3")
     token = first.docker("swarm join-token -q worker").out

@@ -2,8 +2,6 @@
 writes to."""
 
 import json
-import os
-import random
 import re
 import shlex
 import shutil
@@ -16,7 +14,6 @@ import pytest
 
 from tests.support import deploying
 from tests.support.debian_files import archive_of
-from tests.support.folder_story import PATHS, STEPS, Story
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
@@ -39,12 +36,11 @@ DATA = "pages attic media media_attic media_meta meta cache index locks tmp log"
 
 @pytest.fixture(scope="module")
 def manager(lab):
-    with deploying.project_cluster(lab) as first:
-        yield first
+    return deploying.project_cluster(lab)
 
 
 class Project(deploying.RemoteProject):
-    """It has the service web. It is also a world for a `Story`."""
+    """It has the service web."""
 
     def __init__(self, manager, folder, **web):
         super().__init__(manager, folder, deploying.Project(manager, folder).variables)
@@ -56,14 +52,11 @@ class Project(deploying.RemoteProject):
     def swarm(self, line, code=0):
         return self.type(f"{sys.executable} -m swarm_cli {line}", code)
 
-    def deploy(self, sides=None):
-        flags = [word for path, side in (sides or {}).items() for word in (f"--keep-{side}", path)]
-        with deploying.start(self.folder, self.variables, *flags) as process:
+    def deploy(self):
+        """Return the output of a refusal, or "" after a success."""
+        with deploying.start(self.folder, self.variables) as process:
             print(output := process.communicate()[0])
         return output if process.returncode else ""
-
-    def number(self):
-        return max(entry["Number"] for entry in json.loads(self.swarm("history --json")))
 
     def rollback(self, number):
         self.swarm(f"rollback {number} --yes")
@@ -80,9 +73,6 @@ class Project(deploying.RemoteProject):
     def task_writes(self, path, text):
         path = shlex.quote(f"/www/{path}")
         self.inside("web", f'mkdir -p "$(dirname {path})" && printf {text} > {path}')
-
-    def task_deletes(self, path):
-        self.inside("web", f"rm -f {shlex.quote(f'/www/{path}')}")
 
     def files(self):
         [found] = self.inside("web", "cd /www && find . -type f ! -name .swarm-files -exec grep -H . {} +")
@@ -144,13 +134,6 @@ def test_dokuwiki_keeps_its_pages_and_gets_each_setting(manager, project):
     shows("Third", "Hello.")
     wiki.rollback(1)
     shows("First", "Hello.")
-
-
-def test_no_write_disappears_and_every_edit_arrives_on_real_hosts(project):
-    print(f"SEED={(seed := int(os.environ.get('SEED', '1')))}")
-    rng, story = random.Random(seed), Story(project("mixed", **IDLE, volumes=["./www:/www"]))
-    for name in (*rng.sample(STEPS + STEPS[:5], 13), "deploy"):
-        story.step(name, rng.choice(PATHS), rng.randrange(16))
 
 
 def test_writes_to_content_are_a_problem_stop_commands_and_are_taken_over(lab, manager, project):

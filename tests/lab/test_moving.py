@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.clusterkit import BRIEFLY, cluster, http, nodes, outside, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, http, nodes
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.ends_lab, pytest.mark.timeout(600)]
 
 
 def elsewhere(host: Host) -> str:
@@ -28,16 +28,10 @@ def readdress(host: Host, address: str) -> None:
 
 @pytest.fixture
 def first(lab: Lab) -> Host:
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("node promote host2")
     settled(first)
-    yield first
-    try:
-        outside(lab)  # do this first: managers that cannot find each other are slow to leave
-    finally:
-        for host in lab:
-            readdress(host, host.address)
-        lab.restore()
+    return first
 
 
 def settled(asked: Host, **moved: str) -> None:
@@ -90,7 +84,6 @@ def test_the_cluster_keeps_working_when_managers_and_workers_change_address(lab:
 @pytest.fixture
 def floating(lab: Lab) -> dict[str, str]:
     """An address for host1 and one for host2 that only the other host reaches, like floating IPs of a cloud."""
-    outside(with_agents(lab))
     given = {"host1": "198.51.100.1", "host2": "198.51.100.2"}
     ways = [
         (lab.host(name), f"-t nat {{}} OUTPUT -d {given[other]} -j DNAT --to-destination {lab.host(other).address}")
@@ -98,10 +91,7 @@ def floating(lab: Lab) -> dict[str, str]:
     ]
     for host, rule in ways:
         host.exec(f"ip route replace 198.51.100.0/24 dev eth0 && iptables {rule.format('-I')}")
-    yield given
-    outside(lab)
-    for host, rule in ways:
-        host.exec(f"ip route del 198.51.100.0/24 dev eth0; iptables {rule.format('-D')}")
+    return given
 
 
 def test_hosts_behind_nat_form_a_cluster_and_reach_each_others_tasks(lab: Lab, floating: dict[str, str]):

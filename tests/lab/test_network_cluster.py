@@ -5,12 +5,11 @@ from __future__ import annotations
 import errno
 import json
 import socket
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.support.clusterkit import BRIEFLY, cluster, http, outside, running, task_containers, tasks, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, http, running, task_containers, tasks
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -28,10 +27,10 @@ print(json.dumps({key: told[key] for key in ("container", "peer", "received")}))
 
 
 @pytest.fixture(scope="module")
-def host1(lab: Lab) -> Iterator[Host]:
+def host1(lab: Lab) -> Host:
     """`web`: a task on every host, on `front`, with a port for TCP and UDP. `both`: a task on host3, on `front` and on
     `inner`, which is internal, with a port for TCP and UDP."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("network create --driver overlay front")
     first.docker("network create --driver overlay --internal inner")
     for name, port, *options in (
@@ -40,11 +39,7 @@ def host1(lab: Lab) -> Iterator[Host]:
     ):
         ports = ["--publish", f"{port}:80", "--publish", f"{port}:80/udp"]
         first.docker(*CREATE, "--name", name, *options, "--network", "front", *ports, "whoami", timeout=120)
-    yield first
-    lab.restore()
-    outside(lab)
-    for network in ("front", "inner"):
-        first.docker("network", "rm", network, check=False)
+    return first
 
 
 def datagram(host: Host, port: int) -> Any:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
-from tests.support.clusterkit import cluster, create, outside, running, task_containers, with_agents
+from tests.support.clusterkit import cluster, create, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -16,15 +14,13 @@ SUBNET, INSIDE = "10.58.7.0/24", "10.58.7.200/32"
 
 
 @pytest.fixture(scope="module")
-def third(lab: Lab) -> Iterator[Host]:
+def third(lab: Lab) -> Host:
     """host3, with the only task of the service `pinned` on the network `near`."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker(f"network create --driver overlay --subnet {SUBNET} near")
     options = ("--network", "near", "--publish", "8123:80", "--restart-delay", "1s")
     create(first, "pinned", *options, "--constraint", "node.hostname==host3")
-    yield lab.host("host3")
-    lab.restore()
-    outside(lab)
+    return lab.host("host3")
 
 
 def mtu_of_task(host: Host) -> set[str]:

@@ -11,7 +11,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from tests.support.clusterkit import outside, running, with_agents
+from tests.support.clusterkit import running
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually, until
 
@@ -51,7 +51,6 @@ async def events(reply: aiohttp.ClientResponse) -> AsyncIterator[tuple[str, dict
 @pytest.fixture(scope="module")
 def hosts(lab: Lab) -> list[Host]:
     """host1 and host2 are managers, host3 is a worker. host2 serves the page."""
-    outside(with_agents(lab))
     first, second, third = lab
     first.docker("swarm", "init", "--advertise-addr", first.address)
     for role, host in (("manager", second), ("worker", third)):
@@ -61,10 +60,7 @@ def hosts(lab: Lab) -> list[Host]:
     first.docker("service", "create", "--detach", "--name", "web", "--replicas", "2", *label, "alpine", "sleep", "1d")
     eventually(lambda: len(running(first, "web")) == 2)
     second.exec("systemd-run", "--unit=page", "--collect", "swarmctl", "ui", "--listen", f":{PORT}")
-    yield [first, second, third]
-    second.exec("systemctl", "stop", "page", check=False)
-    lab.restore()
-    outside(lab)
+    return [first, second, third]
 
 
 async def sign_in(host: Host, name: str, *options: str) -> Browser:

@@ -16,17 +16,16 @@ import pytest
 import yaml
 
 from tests.support import programs, stand_ins
-from tests.support.clusterkit import cluster, nodes, running, with_agents
+from tests.support.clusterkit import cluster, nodes, running
 from tests.support.labkit import ROOT, run
 from tests.support.laptop import COMMIT, UID, Laptop
 from tests.support.private_engine import PrivateEngine
 from tests.support.reader import Reader, sections, shows
 from tests.support.records import Site
 from tests.support.routers import routers
-from tests.support.tutorial import start_over
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(1800)]
 
 PAGE = ROOT / "docs" / "how-to" / "pipelines.md"
 GITHUB, GITLAB = re.findall(r"```yaml\n(.*?)```", PAGE.read_text(), re.DOTALL)
@@ -133,24 +132,20 @@ def _set_up(first, project, home):
 
 @pytest.fixture(scope="module")
 def runner(lab, tmp_path_factory):
-    start_over(with_agents(lab))
     first, home = cluster(lab), tmp_path_factory.mktemp("administrator")
     first.docker("node promote host2 host3")
     stand_ins.load(lab.home, first.name)
     project = Project(home)
-    try:
-        with (
-            tempfile.TemporaryDirectory() as folder,
-            _engine_with_base_image(first, home) as engine,
-            routers(first, lab),
-        ):
-            user = Laptop(Path(folder))
-            user.create()
-            user.run("rm -r .docker")
-            user.install_pipx()
-            yield Runner(user, engine, project, _set_up(first, project, home))
-    finally:
-        start_over(lab)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        _engine_with_base_image(first, home) as engine,
+        routers(first, lab),
+    ):
+        user = Laptop(Path(folder))
+        user.create()
+        user.run("rm -r .docker")
+        user.install_pipx()
+        yield Runner(user, engine, project, _set_up(first, project, home))
 
 
 def ask(host, method):

@@ -19,7 +19,7 @@ from cryptography.x509.oid import NameOID
 
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
-from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
+from tests.support.clusterkit import cluster, nodes, outside, running
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
@@ -31,23 +31,17 @@ CTL = "/opt/swarm-agent/current/bin/swarmctl"
 NOW = datetime.datetime.now(datetime.UTC)
 
 
-@pytest.fixture(scope="module")
-def agents(lab: Lab) -> Lab:
-    return with_agents(lab)
-
-
 @pytest.fixture
-def managers(agents: Lab) -> list[Host]:
+def managers(lab: Lab) -> list[Host]:
     """host1 to host3, all managers of a fresh cluster."""
-    outside(agents)
-    first, *others = agents
+    outside(lab)
+    first, *others = lab
     first.docker("swarm", "init", "--advertise-addr", first.address)
     token = first.docker("swarm join-token -q manager").out
     for host in others:
         host.docker("swarm", "join", "--token", token, f"{first.address}:2377")
     all_reachable(first)
-    yield [first, *others]
-    outside(agents)
+    return [first, *others]
 
 
 def all_reachable(host: Host, count: int = 3) -> None:
@@ -79,9 +73,9 @@ def unlock(host: Host, key: str, **options):
 # --- autolock --------------------------------------------------------------------------------------------------------
 
 
-def test_a_locked_manager_waits_for_its_key_while_its_tasks_keep_running(agents):
-    outside(agents)
-    first = agents.host("host1")
+def test_a_locked_manager_waits_for_its_key_while_its_tasks_keep_running(lab):
+    outside(lab)
+    first = lab.host("host1")
     told = first.docker("swarm", "init", "--autolock", "--advertise-addr", first.address).out
     key = first.docker("swarm unlock-key -q").out
     assert key.startswith("SWMKEY-1-") and key in told
@@ -109,12 +103,12 @@ def test_a_locked_manager_waits_for_its_key_while_its_tasks_keep_running(agents)
     eventually(lambda: running(first, "web"))
     assert first.engine("ps -q --filter label=com.docker.swarm.service.name=web").out == container
     assert "swarm is not locked" in unlock(first, key, check=False).err
-    outside(agents)
+    outside(lab)
 
 
-def test_a_locked_manager_can_leave_by_force(agents):
-    outside(agents)
-    first = agents.host("host1")
+def test_a_locked_manager_can_leave_by_force(lab):
+    outside(lab)
+    first = lab.host("host1")
     first.docker("swarm", "init", "--autolock", "--advertise-addr", first.address)
     restart(first)
     assert state_of(first) == "locked"
@@ -202,9 +196,9 @@ def test_a_rotation_waits_for_an_offline_host(managers):
     all_reachable(first)
 
 
-def test_a_custom_root_can_be_set_at_init_and_by_rotation(agents, tmp_path):
-    outside(agents)
-    first = agents.host("host1")
+def test_a_custom_root_can_be_set_at_init_and_by_rotation(lab, tmp_path):
+    outside(lab)
+    first = lab.host("host1")
     own, other = Authority.create(NOW), Authority.create(NOW)
     files = {}
     for name, text in {"cert": own.cert, "key": own.key, "cert2": other.cert, "key2": other.key}.items():
@@ -229,7 +223,7 @@ def test_a_custom_root_can_be_set_at_init_and_by_rotation(agents, tmp_path):
     assert first.docker("swarm ca").out == other.cert.strip()
     first.docker("swarm update --cert-expiry 48h")  # writing the spec back must not rotate the root
     assert first.docker("swarm ca").out == other.cert.strip()
-    outside(agents)
+    outside(lab)
 
 
 def curl(path: str) -> str:
@@ -241,9 +235,9 @@ def post(host: Host, path: str, body: object) -> str:
     return host.exec(curl(path) + " -H 'Content-Type: application/json' -d @/tmp/body").out
 
 
-def test_an_external_authority_signs(agents, lab, tmp_path):
+def test_an_external_authority_signs(lab, tmp_path):
     """A cfssl-like authority on this machine; the cluster has its certificate and not its key."""
-    first = cluster(agents)
+    first = cluster(lab)
     root = Authority.create(NOW)
     server, url, asked = external_authority(root, tmp_path, first)
     try:
@@ -256,7 +250,7 @@ def test_an_external_authority_signs(agents, lab, tmp_path):
         assert len(issuers(first)) == 1
     finally:
         server.shutdown()
-    outside(agents)
+    outside(lab)
 
 
 def external_authority(root: Authority, folder, host: Host):
@@ -312,9 +306,9 @@ def server_certificate(root: Authority, key: str, address: str) -> str:
 # --- removed nodes and confidentiality -------------------------------------------------------------------------------
 
 
-def test_a_removed_node_is_refused(agents):
-    first = cluster(agents)
-    second = agents.host("host2")
+def test_a_removed_node_is_refused(lab):
+    first = cluster(lab)
+    second = lab.host("host2")
     first.docker("swarm update --dispatcher-heartbeat 1s")  # a stopped agent has three heartbeat periods to return
     second.exec("systemctl stop swarm-agent")
     eventually(lambda: {n["Hostname"]: n["Status"] for n in nodes(first)}["host2"] == "Down", timeout=60)
@@ -322,7 +316,7 @@ def test_a_removed_node_is_refused(agents):
     second.exec("systemctl start swarm-agent")
     eventually(lambda: "403" in second.exec("journalctl -u swarm-agent --no-pager -n 20").out)
     assert "host2" not in {node["Hostname"] for node in nodes(first)}
-    outside(agents)
+    outside(lab)
 
 
 def test_keys_and_secrets_do_not_leak_through_files_or_logs(managers):
@@ -344,7 +338,7 @@ def test_keys_and_secrets_do_not_leak_through_files_or_logs(managers):
 # --- backup ----------------------------------------------------------------------------------------------------------
 
 
-def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, agents):
+def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, lab):
     first, second, third = managers
     first.docker("secret create word -", stdin="very-hidden-word")
     first.docker("service create --detach --name web --replicas 2 --secret word alpine sleep 1d")
@@ -360,7 +354,7 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, agents):
     for name in ("key", "cluster.snapshot"):
         third.exec(f"base64 -d > /root/{name} <<'END'\n{second.exec(f'base64 /root/{name}').out}\nEND")
     first.docker("service rm web")  # the restore undoes changes made after the snapshot
-    outside(agents)
+    outside(lab)
     third.exec(f"{CTL} snapshot restore --key-file /root/key /root/cluster.snapshot")
     assert third.docker("swarm ca").out == ca
     assert third.docker("node inspect --format {{.Spec.Labels.disk}} self").out == "ssd"
@@ -374,8 +368,8 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, agents):
     assert again.code == 1 and "already part of a swarm" in again.err
 
 
-def test_the_playbooks_save_and_restore(agents, tmp_path):
-    first = cluster(agents)
+def test_the_playbooks_save_and_restore(lab, tmp_path):
+    first = cluster(lab)
     first.docker("config create settings -", stdin="a=b")
     ca = first.docker("swarm ca").out
     (tmp_path / "key").write_text("a secret that nobody knows\n")
@@ -384,11 +378,11 @@ def test_the_playbooks_save_and_restore(agents, tmp_path):
     assert "The backup is in" in told and "nobody knows" not in told
     refused = play("playbooks/restore.yml", *options, check=False)
     assert refused.returncode and "host1 is in a cluster (active)" in refused.stdout
-    outside(agents)
+    outside(lab)
     told = play("playbooks/restore.yml", *options).stdout
     assert "nobody knows" not in told
     assert first.docker("swarm ca").out == ca
     assert first.docker("config ls --format {{.Name}}").lines == ["settings"]
-    for host in agents:
+    for host in lab:
         assert host.exec("ls /run/swarm-agent | grep snapshot || true").out == ""
-    outside(agents)
+    outside(lab)

@@ -15,7 +15,7 @@ import pytest
 from tests.support import deploying
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 
 FILE = """
 x-idle: &idle
@@ -48,15 +48,13 @@ BOTH = pytest.mark.parametrize("verb", ["exec", "run"])
 @pytest.fixture(scope="module")
 def shop(lab, tmp_path_factory):
     home = tmp_path_factory.mktemp("laptop")
-    with deploying.project_cluster(lab) as first:
-        shop = deploying.RemoteProject(first, home / "shop", deploying.laptop(lab, home, first))
-        shop.write("compose.yaml", FILE)
-        shop.write("key", "open sesame")
-        (shop.folder / "noise").write_bytes(os.urandom(30_000_000))
-        shop.deploy()
-        yield shop
-    for host in lab:
-        host.exec("rm -rf /var/backups/swarm/verbs")
+    first = deploying.project_cluster(lab)
+    shop = deploying.RemoteProject(first, home / "shop", deploying.laptop(lab, home, first))
+    shop.write("compose.yaml", FILE)
+    shop.write("key", "open sesame")
+    (shop.folder / "noise").write_bytes(os.urandom(30_000_000))
+    shop.deploy()
+    return shop
 
 
 def leftovers(shop, lab):

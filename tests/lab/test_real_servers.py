@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.clusterkit import cluster, outside, running, task_containers, with_agents
+from tests.support.clusterkit import cluster, running, task_containers
 from tests.support.debian_files import archive_of
 from tests.support.routers import Connection, routers
 from tests.support.waiting import eventually
@@ -68,7 +68,7 @@ def route(name):
 @pytest.fixture(scope="module")
 def site(lab, tmp_path_factory):
     """host1 is the router, and host2 runs the tasks. nginx is older than its route; the others have no network."""
-    first, second, folder = cluster(with_agents(lab)), lab.host("host2"), tmp_path_factory.mktemp("servers")
+    first, second, folder = cluster(lab), lab.host("host2"), tmp_path_factory.mktemp("servers")
     programs = [
         "usr/sbin/nginx",
         "usr/bin/node",
@@ -94,8 +94,6 @@ def site(lab, tmp_path_factory):
         for name in COMMANDS:
             eventually(lambda name=name: status(found, name) == 200)
         yield found
-        outside(lab)
-    second.engine("image rm --force servers")
 
 
 def status(site, name):

@@ -15,12 +15,12 @@ from pathlib import Path
 import pytest
 
 from tests.support import programs, registry
-from tests.support.clusterkit import cluster, http, outside, running, task_containers, with_agents
+from tests.support.clusterkit import cluster, http, running, task_containers
 from tests.support.labkit import Host, Lab, Result
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 
 STACK = Path(__file__).with_name("tools_stack.yml")
 APP = f"{registry.ADDRESS}/app:latest"
@@ -73,7 +73,7 @@ class Shop:
 
 @pytest.fixture(scope="module")
 def shop(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     tools = Path(*first.socket().parts[:4], "opt/tools")  # the socket's path is below /proc/PID/root
     tools.mkdir(exist_ok=True)
     for program in (programs.traefik(), programs.prometheus()):
@@ -84,13 +84,6 @@ def shop(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         shop.logged_in(first, "pull", APP)  # this copy of the tag gets stale
         shop.logged_in(first, "stack", "deploy", "--with-registry-auth", "--compose-file", str(STACK), "shop")
         yield shop
-    first.docker("service", "rm", *first.docker("service ls --quiet").lines)
-    eventually(lambda: not any(host.engine("ps -aq --filter label=com.docker.swarm.task").out for host in lab))
-    outside(lab)
-    shutil.rmtree(tools)
-    for host in lab:
-        if images := host.engine("image", "ls", "--quiet", APP.removesuffix(":latest")).lines:
-            host.engine("image", "rm", "--force", *images)
 
 
 def test_traefik_routes_and_prometheus_finds_the_tasks(shop: Shop) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.clusterkit import cluster, nodes, outside, running, task_containers, with_agents
+from tests.support.clusterkit import cluster, nodes, running, task_containers
 from tests.support.labkit import ROOT, Host, Lab
 from tests.support.waiting import eventually
 
@@ -27,9 +27,9 @@ PAUSE = 2.5  # seconds; the others suspect a host sooner than this, and declare 
 
 
 @pytest.fixture(scope="module")
-def host1(lab: Lab) -> Iterator[Host]:
+def host1(lab: Lab) -> Host:
     """`web` (six tasks, a port and a VIP) and `asker`, a container on host2 on the same network."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("network create --driver overlay --attachable front")
     first.docker(
         f"service create --name web --replicas {REPLICAS} --network front --publish {PORT}:80 --update-parallelism 2 "
@@ -41,12 +41,7 @@ def host1(lab: Lab) -> Iterator[Host]:
     lab.host("host2").docker(
         "run -d --name asker --network front --dns-option timeout:5 --dns-option attempts:2 whoami sleep 1d"
     )
-    yield first
-    lab.restore()
-    lab.host("host2").docker("rm -f asker", check=False)
-    eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-    outside(lab)
-    first.docker("network", "rm", "front", check=False)
+    return first
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent.model.routing.routes import HEALTH_PATH
-from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
+from tests.support.clusterkit import cluster, nodes, outside, running
 from tests.support.labkit import run
 from tests.support.playbooks import play
 from tests.support.routers import Clients, Connection, ask, routers
@@ -76,7 +76,7 @@ while True:
 @pytest.fixture(scope="module")
 def site(lab):
     """All hosts are routers. `shop` has no network and no published port, and its servers exit at once on SIGTERM."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     with routers(first, lab) as trust:
         options = f"--replicas 3 --label swarm.http.host={SHOP} --env STOP=at-once {QUICKLY}"
         first.docker(f"service create --name shop {options} whoami", timeout=120)
@@ -84,12 +84,6 @@ def site(lab):
         found.everywhere = lambda name: [eventually(lambda host=host: ask(host, name, trust)) for host in lab]
         found.everywhere(SHOP)
         yield found
-        lab.restore()
-        eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
-        outside(lab)
-        for host in lab:
-            eventually(lambda host=host: not host.exec("ss -Htln 'sport = 80 or sport = 443'").out)
-            assert not host.exec("grep -rl 'PRIVATE KEY' /run/swarm-router", check=False).out
 
 
 def update(site, options, service="shop"):
@@ -288,3 +282,12 @@ def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab,
     assert len(clients.by) >= 36
     assert builds().isdisjoint(before)
     play("playbooks/upgrade.yml", "-e", json.dumps({"swarm_router": True}))
+
+
+@pytest.mark.ends_lab
+def test_a_router_that_leaves_the_cluster_closes_its_ports_and_keeps_no_key(lab, site):
+    assert all(host.exec("grep -rl 'PRIVATE KEY' /run/swarm-router").out for host in lab)
+    outside(lab)
+    for host in lab:
+        eventually(lambda host=host: not host.exec("ss -Htln 'sport = 80 or sport = 443'").out)
+        assert not host.exec("grep -rl 'PRIVATE KEY' /run/swarm-router", check=False).out

@@ -10,7 +10,7 @@ from tests.support.deploying import Project, project_cluster
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.usefixtures("classic_store")]
+pytestmark = [pytest.mark.lab(store="classic"), pytest.mark.story, pytest.mark.timeout(900)]
 
 SPARES = "/var/lib/swarm-agent/images/spares"
 PAGE = "curl -s --unix-socket /run/swarm-agent/docker.sock http://x/swarm-agent/v1/ui/state"
@@ -34,16 +34,16 @@ services:
 @pytest.fixture(scope="module")
 def kiosk(lab, tmp_path_factory):
     """A project that host1 builds and runs. All three hosts are managers."""
-    with project_cluster(lab) as first:
-        first.docker("node promote host2 host3")
-        first.docker("node update --label-add here=yes host1")
-        first.docker("swarm update --task-history-limit 1")
-        project = Project(first, tmp_path_factory.mktemp("spares") / "kiosk")
-        project.write("compose.yaml", COMPOSE)
-        project.write("idle/Dockerfile", 'FROM alpine\nCMD ["sleep", "2d"]\n')
-        project.write("web/Dockerfile", "FROM alpine\nCOPY version /version\n")
-        project.write("pages/index", "page")
-        yield project
+    first = project_cluster(lab)
+    first.docker("node promote host2 host3")
+    first.docker("node update --label-add here=yes host1")
+    first.docker("swarm update --task-history-limit 1")
+    project = Project(first, tmp_path_factory.mktemp("spares") / "kiosk")
+    project.write("compose.yaml", COMPOSE)
+    project.write("idle/Dockerfile", 'FROM alpine\nCMD ["sleep", "2d"]\n')
+    project.write("web/Dockerfile", "FROM alpine\nCOPY version /version\n")
+    project.write("pages/index", "page")
+    return project
 
 
 def deploy(project, version):

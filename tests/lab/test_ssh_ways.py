@@ -11,15 +11,14 @@ import pytest
 from tests.support import deploying
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab(count=1), pytest.mark.timeout(600)]
 
 FORCED = 'restrict,command="docker -H unix:///run/swarm-agent/docker.sock system dial-stdio"'
 
 
 @pytest.fixture(scope="module")
 def manager(lab):
-    with deploying.project_cluster(lab) as first:
-        yield first
+    return deploying.project_cluster(lab)
 
 
 @pytest.fixture

@@ -1,4 +1,5 @@
 """A new user follows docs/start/first-site.md and grow.md: one server, then three, a colleague and a pipeline.
+Then the first server is lost.
 
 The lab's hosts play the servers, and the stand-ins replace Docker Hub. The tests continue one story. The first one also
 writes the recording that `make recording` takes.
@@ -16,10 +17,9 @@ from tests.support.clusterkit import nodes, running
 from tests.support.labkit import ROOT, run
 from tests.support.laptop import UID, Laptop
 from tests.support.reader import Step, sections
-from tests.support.tutorial import start_over
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(1800)]
 
 FIRST_SITE, GROW = (sections(ROOT / "docs" / "start" / name) for name in ("first-site.md", "grow.md"))
 RECORDING = ROOT / "tests" / "output" / "deploy.svg"
@@ -51,9 +51,7 @@ class User:
 
 @pytest.fixture(scope="module")
 def owner(lab):
-    start_over(lab)
     with ExitStack() as cleanup:
-        cleanup.callback(start_over, lab)
         user = User(lab, cleanup)
         user.laptop.install_pipx()
         user.laptop.write(".ssh/id_ed25519", lab.home.key.read_text(), "600")
@@ -139,3 +137,20 @@ def test_a_pipeline_deploys_with_three_variables(lab, owner, other):
     other.reader.type(f"export SWARM_SSH_KEY={owner.laptop.home}/ci")
     other.reader.type("sed -i 's/replicas: 2/replicas: 3/' compose.yaml && swarm deploy")
     assert len(running(lab.host("host1"), "notes_web")) == 3
+
+
+def test_one_command_brings_the_site_back_after_the_first_server_is_lost(lab, owner):
+    """That server has built the images, leads, and has the database. Only the others' copies of the backup remain."""
+    first, *others = lab
+    assert [task["node"] for task in running(first, "notes_db")] == [first.name]
+    owner.reader.type("swarm volume backup notes_data")
+    first.kill()
+    eventually(lambda: {it["Hostname"]: it["Status"] for it in nodes(others[0])}[first.name] == "Down", 120)
+    assert "notes_data: recovered on host" in owner.reader.type(f"swarm volume recover {first.name} --yes")
+    for host in others:
+        eventually(lambda host=host: site_on(owner, host) == ["My notes", "- buy milk"], 180)
+
+    def hosts_with_backups():
+        return {it["Hostname"] for it in others[0].exec("swarmctl volume backups notes_data --json").json["Copies"]}
+
+    eventually(lambda: hosts_with_backups() >= {host.name for host in others}, 180)

@@ -8,7 +8,7 @@ import pytest
 
 from swarm_agent import __version__
 from swarm_agent.model.levels import CURRENT
-from tests.support.clusterkit import cluster, nodes, outside, running, tasks, with_agents
+from tests.support.clusterkit import cluster, nodes, running, tasks
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -20,11 +20,7 @@ FOR_DB = "waiting for shop_db to be healthy"
 
 @pytest.fixture(scope="module")
 def first(lab):
-    yield cluster(with_agents(lab))
-    lab.restore()
-    eventually(lambda: all("Swarm: active" in host.docker("info", check=False).out for host in lab), timeout=60)
-    lab.host("host2").exec("rm", "-f", HEALTHY)
-    outside(lab)
+    return cluster(lab)
 
 
 def image(first):

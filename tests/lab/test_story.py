@@ -20,14 +20,14 @@ from tests.support.records import SAVED
 from tests.support.tutorial import AFTER_DEPLOY, PAGE
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab  # overloaded hosts can lose requests, so run no other lab beside it
+pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story]
 
 MINUTES = float(os.environ.get("FAULT_MINUTES", "0"))
 
 
 @pytest.fixture(scope="module")
 def reader(lab, tmp_path_factory):
-    with story.deployed(lab, tmp_path_factory.mktemp("home")) as reader:
+    with story.deployed(tmp_path_factory.mktemp("home")) as reader:
         yield reader
 
 

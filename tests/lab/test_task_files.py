@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusterkit import cluster, outside, with_agents
+from tests.support.clusterkit import cluster
 from tests.support.labkit import Host, Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
-def first(lab: Lab) -> Iterator[Host]:
-    yield cluster(with_agents(lab))
-    outside(lab)
+def first(lab: Lab) -> Host:
+    return cluster(lab)
 
 
 def output_of(first: Host, name: str, *arguments: str) -> str:
@@ -37,20 +35,15 @@ def test_configs_and_secrets_with_an_executable_mode_run(first: Host) -> None:
 
 
 @pytest.fixture
-def remapped(first: Host, lab: Lab) -> Iterator[None]:
+def remapped(first: Host, lab: Lab) -> None:
     before = first.exec("cat /etc/docker/daemon.json").json
     restart = "cat > /etc/docker/daemon.json && systemctl reset-failed docker && systemctl restart docker"
     first.exec("useradd --system remapped && usermod --add-subuids 700000-765535 --add-subgids 800000-865535 remapped")
-    try:
-        first.exec(restart, stdin=json.dumps(before | {"userns-remap": "remapped"}), timeout=120)
-        lab.images("alpine", on=[first.name])
-        yield
-    finally:
-        outside(lab)
-        first.exec(restart, stdin=json.dumps(before), timeout=120)
-        first.exec("userdel remapped && rm -rf /var/lib/docker/700000.800000")
+    first.exec(restart, stdin=json.dumps(before | {"userns-remap": "remapped"}), timeout=120)
+    lab.images("alpine", on=[first.name])
 
 
+@pytest.mark.ends_lab
 def test_a_secret_belongs_to_its_owner_in_a_user_namespace(first: Host, remapped: None) -> None:
     first.docker("secret create key -", stdin="hidden")
     secret = ("--secret", "source=key,uid=1000,gid=50,mode=0400", "--user", "1000")

@@ -6,50 +6,33 @@ import json
 import pytest
 
 from tests.support import postgres
-from tests.support.clusterkit import BRIEFLY, cluster, nodes, outside, tasks, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, nodes, tasks
 from tests.support.commits import PORT, Commits
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.ends_lab]
 
 NAME = "ledger"  # of the service and its volume
 HOME = "/var/lib/docker/swarm-volumes"
 
 
-@pytest.fixture(scope="module")
-def hosts(lab, tmp_path_factory):
-    with_agents(lab)
-    postgres.build(lab.host("host1"), tmp_path_factory.mktemp("volumes") / "postgres")
-    yield lab
-    for host in lab:
-        host.engine("rmi", "--force", postgres.IMAGE, check=False)
-
-
 @pytest.fixture
-def commits(hosts):
+def commits(lab, tmp_path):
     """The database runs on host2, and host1 leads."""
-    first = cluster(hosts)
-    try:
-        first.docker("swarm update --task-history-limit 100")  # the containers are the record of who ran when
-        first.docker(
-            f"service create --detach --name {NAME} {BRIEFLY} --label swarm.volumes=managed --restart-delay 1s"
-            f" --mount source={NAME},target=/var/lib/postgresql/data --constraint node.hostname==host2"
-            f" --publish mode=host,published={PORT},target={PORT} --env FSYNC=on --env POSTGRES_PASSWORD=unused"
-            f" --env POSTGRES_HOST_AUTH_METHOD=trust {postgres.IMAGE}"
-        )
-        with Commits(hosts.hosts.values()) as commits:
-            commits.check(hosts.host("host2"))
-            update(first, "--constraint-rm", "node.hostname==host2")
-            commits.check(hosts.host("host2"))
-            yield commits
-    finally:
-        hosts.restore()
-        for host in hosts:
-            eventually(lambda host=host: host.docker("info"))
-        outside(hosts)
-        for host in hosts:
-            host.engine("volume", "rm", "--force", NAME)
-            host.exec("rm", "-rf", HOME)
+    postgres.build(lab.host("host1"), tmp_path / "postgres")
+    first = cluster(lab)
+    first.docker("swarm update --task-history-limit 100")  # the containers are the record of who ran when
+    first.docker(
+        f"service create --detach --name {NAME} {BRIEFLY} --label swarm.volumes=managed --restart-delay 1s"
+        f" --mount source={NAME},target=/var/lib/postgresql/data --constraint node.hostname==host2"
+        f" --publish mode=host,published={PORT},target={PORT} --env FSYNC=on --env POSTGRES_PASSWORD=unused"
+        f" --env POSTGRES_HOST_AUTH_METHOD=trust {postgres.IMAGE}"
+    )
+    with Commits(lab.hosts.values()) as commits:
+        commits.check(lab.host("host2"))
+        update(first, "--constraint-rm", "node.hostname==host2")
+        commits.check(lab.host("host2"))
+        yield commits
 
 
 def volume(manager):
@@ -68,11 +51,11 @@ def status(manager, name):
     return next(node["Status"] for node in nodes(manager) if node["Hostname"] == name)
 
 
-def assert_one_at_a_time(hosts, at_least):
+def assert_one_at_a_time(lab, at_least):
     """All hosts share one clock."""
     form = "{{.State.StartedAt}} {{.State.FinishedAt}} {{.State.Running}}"
     runs = []
-    for host in hosts:
+    for host in lab:
         ids = host.engine(f"ps -aq --filter label=com.docker.swarm.service.name={NAME}").lines
         for line in host.engine("inspect", "--format", form, *ids).lines if ids else []:
             began, ended, runs_now = (word.rstrip("Z") for word in line.split())
@@ -83,8 +66,8 @@ def assert_one_at_a_time(hosts, at_least):
         assert earlier[1] <= later[0], (earlier, later)
 
 
-def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(hosts, commits):
-    first, second, third = hosts
+def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(lab, commits):
+    first, second, third = lab
     first.exec("swarmctl image sharing off")  # so host3 cannot get the image
     assert "the tasks could not start here" in str(move(first, "host3", check=False))
     commits.check(second)
@@ -94,9 +77,9 @@ def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(hos
     update(first, "--env-add", "VERSION=2")
     commits.check(third)
     first.docker("node update --availability drain host3")
-    owner = hosts.host(eventually(lambda: (name := volume(first)["Hostname"]) != "host3" and name, timeout=120))
+    owner = lab.host(eventually(lambda: (name := volume(first)["Hostname"]) != "host3" and name, timeout=120))
     commits.check(owner)
-    assert_one_at_a_time(hosts, at_least=4)
+    assert_one_at_a_time(lab, at_least=4)
 
     first.docker("service", "scale", "--detach", f"{NAME}=0")
     eventually(lambda: not owner.engine("ps", "-q", "--filter", f"name={NAME}").out)
@@ -117,15 +100,15 @@ def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(hos
 
 
 @pytest.mark.timeout(900)
-def test_commits_survive_a_cut_link_a_power_loss_and_a_leader_change(hosts, commits):
-    first, second, third = hosts
+def test_commits_survive_a_cut_link_a_power_loss_and_a_leader_change(lab, commits):
+    first, second, third = lab
     first.docker("node promote host2 host3")
     eventually(lambda: all(node["ManagerStatus"] in ("Leader", "Reachable") for node in nodes(first)))
 
-    hosts.cut("host2")
+    lab.cut("host2")
     eventually(lambda: status(first, "host2") == "Down")
     commits.check(second)  # the owner keeps serving
-    hosts.heal()
+    lab.heal()
     eventually(lambda: status(first, "host2") == "Ready")
     commits.check(second)
 
@@ -137,21 +120,21 @@ def test_commits_survive_a_cut_link_a_power_loss_and_a_leader_change(hosts, comm
     commits.check(second)
 
     # The leader loses its power during a move, which then ends on either host.
-    leader = hosts.host(next(node["Hostname"] for node in nodes(first) if node["ManagerStatus"] == "Leader"))
+    leader = lab.host(next(node["Hostname"] for node in nodes(first) if node["ManagerStatus"] == "Leader"))
     target = third if leader is not third else first
     move(leader, target.name, "--detach")
     leader.kill()
     eventually(lambda: status(target, leader.name) == "Down")
     leader.start()
     eventually(lambda: status(target, leader.name) == "Ready" and not volume(target).get("Move"), timeout=180)
-    commits.check(hosts.host(volume(target)["Hostname"]))
+    commits.check(lab.host(volume(target)["Hostname"]))
     move(target, target.name)
     commits.check(target)
-    assert_one_at_a_time(hosts, at_least=3)
+    assert_one_at_a_time(lab, at_least=3)
 
 
-def test_a_move_to_a_full_disk_fails_and_the_database_keeps_running(hosts, commits):
-    first, second, third = hosts
+def test_a_move_to_a_full_disk_fails_and_the_database_keeps_running(lab, commits):
+    first, second, third = lab
     agent = "nsenter --mount --target $(systemctl show --value -p MainPID swarm-agent)"
     third.exec(f"mkdir -p {HOME}/moves && {agent} mount -t tmpfs -o size=10m full {HOME}/moves")
     try:

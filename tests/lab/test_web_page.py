@@ -10,7 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browserkit import PATIENCE, browser, opened, served
-from tests.support.clusterkit import BRIEFLY, cluster, outside, running, tasks, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, running, tasks
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -21,9 +21,9 @@ expect.set_options(timeout=PATIENCE)
 
 
 @pytest.fixture(scope="module")
-def host1(lab: Lab) -> Iterator[Host]:
+def host1(lab: Lab) -> Host:
     """The leader of three managers with two services: `web` is published, `chatty` prints a line each second."""
-    first = cluster(with_agents(lab))
+    first = cluster(lab)
     first.docker("node promote host2 host3")
     slow = "--update-delay 2s --update-monitor 1s --restart-delay 0s --stop-grace-period 1s"
     back = "--rollback-parallelism 0 --rollback-monitor 1s"
@@ -31,10 +31,7 @@ def host1(lab: Lab) -> Iterator[Host]:
     loop = f"while true; do echo 'tick {SCRIPT}'; sleep 1; done"
     options = [BRIEFLY, "--stop-grace-period=1s", "--name=chatty", f"--label=note={SCRIPT}"]
     first.docker("service", "create", *options, "alpine", "sh", "-c", loop)
-    yield first
-    lab.restore()
-    eventually(lambda: all("Swarm: active" in host.docker("info", check=False).out for host in lab), timeout=60)
-    outside(lab)
+    return first
 
 
 @pytest.fixture(scope="module")

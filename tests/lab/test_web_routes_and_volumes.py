@@ -9,7 +9,7 @@ from playwright.sync_api import Error, expect
 
 from tests.prometheus import samples
 from tests.support.browserkit import PATIENCE, browser, opened, served, trust
-from tests.support.clusterkit import BRIEFLY, cluster, outside, running, with_agents
+from tests.support.clusterkit import BRIEFLY, cluster, running
 from tests.support.routers import ask, routers
 from tests.support.waiting import eventually
 
@@ -23,10 +23,7 @@ expect.set_options(timeout=PATIENCE)
 
 @pytest.fixture(scope="module")
 def host1(lab):
-    yield cluster(with_agents(lab))
-    outside(lab)
-    for host in lab:
-        host.exec(f"docker volume ls -q -f name=^seen | xargs -r docker volume rm; rm -rf {STATE}/* {REPOSITORY}")
+    return cluster(lab)
 
 
 @pytest.fixture(scope="module")

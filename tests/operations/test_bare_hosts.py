@@ -13,12 +13,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE
 
-from tests.support.labkit import Host, Lab, bare_lab, run
+from tests.support.labkit import Host, Lab, run
 from tests.support.laptop import Laptop, ended
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab(engine=BARE, installed=False), pytest.mark.story, pytest.mark.timeout(1800)]
 
 FIREWALLS = {"host1": "ufw", "host2": "firewalld", "host3": "iptables"}
 LASTING_RULES = {
@@ -43,12 +44,10 @@ volumes: {data: }
 """
 
 
-@pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with bare_lab() as lab:
-        for name, firewall in FIREWALLS.items():
-            lab.host(name).exec("lab-firewall", firewall, timeout=600)
-        yield lab
+@pytest.fixture(scope="module", autouse=True)
+def firewalls(lab: Lab) -> None:
+    for name, firewall in FIREWALLS.items():
+        lab.host(name).exec("lab-firewall", firewall, timeout=600)
 
 
 @pytest.fixture(scope="module")

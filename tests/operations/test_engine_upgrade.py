@@ -1,33 +1,27 @@
 """Upgrades an old engine with swarm_engine and with playbooks/upgrade.yml.
 
-`make test-operations` creates hosts that have an old engine and the packages of the newest one. tests/engines checks
-that tasks survive an upgrade without draining.
+The hosts have the oldest engine and the packages of the newest one. tests/engines checks that tasks survive an upgrade
+without draining.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
-from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
-from ansible_collections.swarm.lab.plugins.module_utils.releases import NEWEST
+from ansible_collections.swarm.lab.plugins.module_utils.releases import NEWEST, OLDEST
 
-from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.clusterkit import cluster, running
 from tests.support.labkit import Host, Lab, run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab(engine=OLDEST), pytest.mark.story, pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
-def first(lab: Lab) -> Iterator[Host]:
-    if engine_of(lab.home.load().image) == NEWEST:
-        pytest.skip("the hosts have the newest engine; `make test-operations` tries this on others")
-    with_agents(lab)
-    yield cluster(lab)
-    outside(lab)
+def first(lab: Lab) -> Host:
+    return cluster(lab)
 
 
 def version(host: Host) -> str:

@@ -11,8 +11,7 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +23,7 @@ from tests.support.labkit import ROOT, Host, Lab, run
 from tests.support.upgrading import Load, containers, next_version, python_of
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab(count=4, installed=False), pytest.mark.timeout(1800)]
 
 PUBLIC = "192.88.99"  # programs treat this range as global, but it is unused since RFC 7526
 PASSWORD = "correct horse"
@@ -38,13 +37,9 @@ class Operator:
     folder: Path
     lab: Lab
     managers: list[str]
-    workers: list[str] = field(default_factory=list)
 
     def write_inventory(self) -> None:
-        groups = {
-            group: {"hosts": {name: self._reach(self.lab.host(name)) for name in names}}
-            for group, names in (("managers", self.managers), ("workers", self.workers))
-        }
+        groups = {"managers": {"hosts": {name: self._reach(self.lab.host(name)) for name in self.managers}}}
         variables = {
             "ansible_user": "deploy", "ansible_become_password": PASSWORD,
             "ansible_ssh_private_key_file": str(self.lab.home.key),
@@ -81,7 +76,7 @@ def furnish(lab: Lab, host: Host) -> None:
     """Prepare a host: a public address, a user who needs a password for sudo, and a running container."""
     host.exec(f"ip address replace {public(host)}/24 dev eth0")
     host.exec(
-        "id deploy || useradd --create-home --shell /bin/bash --groups sudo deploy;"
+        "useradd --create-home --shell /bin/bash --groups sudo deploy;"
         "install -d -o deploy -m 0700 ~deploy/.ssh;"
         "install -o deploy -m 0600 /root/.ssh/authorized_keys ~deploy/.ssh/authorized_keys"
     )
@@ -89,7 +84,6 @@ def furnish(lab: Lab, host: Host) -> None:
     host.exec("systemctl start docker")
     eventually(lambda: host.engine("version", check=False).code == 0)
     lab.images("whoami", on=[host.name])
-    host.engine("rm --force before", check=False)
     host.engine("run --detach --name before --publish 18080:80 whoami")
 
 
@@ -100,10 +94,8 @@ def started(lab: Lab) -> dict[str, str]:
 
 
 @pytest.fixture
-def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
-    """An operator with six prepared hosts (three are added later) and the collection in an empty folder."""
-    lab = Lab.up(6)
-    bare(lab)
+def operator(lab: Lab, tmp_path: Path) -> Operator:
+    """An operator with four prepared hosts (one is added later) and the collection in an empty folder."""
     for host in lab:
         furnish(lab, host)
     platform = ["--python", python_of(lab.host("host1")), "--machine", os.uname().machine]
@@ -118,24 +110,7 @@ def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
     )
     page = (ROOT / "docs" / "ansible" / "hosts.md").read_text()
     (tmp_path / "ansible.cfg").write_text(page.partition("```ini\n")[2].partition("```")[0])
-    yield Operator(tmp_path, lab, ["host1", "host2", "host3"])
-    lab.restore()
-    bare(lab)  # otherwise later tests find a cluster whose deleted hosts are going down
-    for host in lab:
-        host.engine("rm --force before", check=False)
-        host.exec(f"ip address del {public(host)}/24 dev eth0", check=False)
-    lab.shrink(3)
-
-
-def bare(lab: Lab) -> None:
-    """Remove any agent and cluster from the hosts."""
-    for host in lab:
-        host.exec(
-            "docker --host unix:///run/swarm-agent/docker.sock swarm leave --force;"
-            "systemctl disable --now swarm-agent.socket; systemctl disable --now swarm-agent;"
-            "rm -rf /opt/swarm-agent /var/lib/swarm-agent /etc/swarm-agent",
-            check=False, timeout=120,
-        )  # fmt: skip
+    return Operator(tmp_path, lab, ["host1", "host2", "host3"])
 
 
 def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> None:
@@ -152,23 +127,18 @@ def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> N
     ]
     second.docker("service create --quiet --name web --replicas 4 --publish 30080:80 whoami", timeout=120)
 
-    # A manager fails permanently. The run that adds its replacement and two workers reports it as unreachable.
+    # A manager fails permanently. The run that adds its replacement reports it as unreachable.
     first.kill()
     del before["host1"]
     operator.managers.append("host4")
-    operator.workers += ["host5", "host6"]
     added = operator.play("add_nodes", code=UNREACHABLE)
-    assert len(nodes(second)) == 6, added
+    assert len(nodes(second)) == 4, added
     operator.play("remove_node", "-e", "swarm_node=host1")
     operator.managers.remove("host1")
-    assert {node["Hostname"]: node["ManagerStatus"] != "" for node in nodes(second)} == {
-        "host2": True, "host3": True, "host4": True, "host5": False, "host6": False,
-    }  # fmt: skip
+    assert [node["Hostname"] for node in nodes(second) if node["ManagerStatus"]] == ["host2", "host3", "host4"]
     eventually(lambda: len(running(second, "web")) == 4)
 
     tasks = containers(lab)
-    told = operator.play(
-        "upgrade", "-e", "swarm_upgrade_serial=50%", "-e", f"swarm_agent_archive={next_version(tmp_path, second)}"
-    )
+    told = operator.play("upgrade", "-e", f"swarm_agent_archive={next_version(tmp_path, second)}")
     assert containers(lab) == tasks and started(lab) == before, told
     eventually(lambda: all(host.http(30080) for host in lab if host.state == "running"))

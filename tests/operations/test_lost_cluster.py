@@ -6,22 +6,20 @@ remembers the lost cluster. The tests are the steps of one story.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from tests.support.disasters import VOLUME, NotesCluster, notes_cluster
+from tests.support.labkit import Lab
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(3000)]
 
 OLD, NEW = ("host1", "host2", "host3"), ("host2", "host4")
 
 
 @pytest.fixture(scope="module")
-def notes() -> Iterator[NotesCluster]:
-    with notes_cluster(len(OLD)) as notes:
-        yield notes
+def notes(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> NotesCluster:
+    return notes_cluster(lab, tmp_path_factory.mktemp("notes"))
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +52,7 @@ def test_it_refuses_while_the_original_runs(notes: NotesCluster, repository: str
 
 def test_one_command_brings_the_last_backup_back(notes: NotesCluster, repository: str) -> None:
     notes.lose(*OLD)
-    notes.renew("host2")
+    notes.renew("host2", installed=True)
     said = notes.agree(restore(notes, repository, *NEW).removesuffix(" --yes"))
     assert "host replace" not in said and "may be missing" not in said and "NOT restored" not in said
     assert f"Volume {VOLUME} gets backup" in said and "Project notes needs `swarm deploy`" in said

@@ -7,16 +7,15 @@ are the steps of one story.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
 
 from tests.support.disasters import VOLUME, NotesCluster, notes_cluster
-from tests.support.labkit import Host
+from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(3000)]
 
 
 class Loss(NamedTuple):
@@ -26,9 +25,8 @@ class Loss(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def notes() -> Iterator[NotesCluster]:
-    with notes_cluster() as notes:
-        yield notes
+def notes(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> NotesCluster:
+    return notes_cluster(lab, tmp_path_factory.mktemp("notes"))
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ path over ssh.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +15,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
-from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.clusterkit import cluster, running
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 from tests.unit.collection.conftest import run_module
@@ -26,10 +26,8 @@ FAST = {"update_config": {"monitor": "500ms"}, "restart_config": {"delay": "500m
 
 
 @pytest.fixture(scope="module")
-def first(lab: Lab) -> Iterator[Host]:
-    with_agents(lab)
-    yield cluster(lab)
-    outside(lab)
+def first(lab: Lab) -> Host:
+    return cluster(lab)
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from tests.support.playbooks import play
 from tests.support.upgrading import Load, containers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(900)]
 
 PASSWORD = "it's {{ a }} $ecret"
 INVENTORY = "~/.config/swarm/clusters/default/inventory.yml"
@@ -72,26 +72,9 @@ table inet own {
 }
 """
 PROVIDER = "table netdev provider {{ chain in {{ type filter hook ingress device eth0 priority 0; {} drop; }}; }}"
-UNDO = """
-nft delete table inet own; nft delete table netdev provider
-if ufw status | grep -qw active; then ufw --force reset; systemctl reset-failed docker; systemctl restart docker; fi
-userdel --force --remove keeper; rm -f /etc/sudoers.d/keeper; ip link delete eth9
-rm /etc/ssh/sshd_config.d/ports.conf && systemctl restart ssh
-"""
-
-
-def strip(lab: Lab) -> None:
-    """Leave the hosts without a cluster, an agent or anything of this story."""
-    lab.restore()
-    play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
-    left = [host.exec("{ ufw show added; nft list table inet own; } | grep swarm", check=False).out for host in lab]
-    for host in lab:
-        host.exec(UNDO, check=False, timeout=300)
-    assert not any(left)
 
 
 def prepare(lab: Lab, laptop: Laptop) -> None:
-    strip(lab)
     second, third = lab.host("host2"), lab.host("host3")
     second.exec(USER + OTHER_PORT, stdin=f"keeper:{PASSWORD}\n")
     third.exec(f"{USER}{FREE_SUDO} && {SECOND_ADDRESS}", stdin="keeper:another\n")
@@ -110,7 +93,6 @@ def laptop(lab: Lab) -> Iterator[Laptop]:
         laptop = Laptop(Path(folder))
         prepare(lab, laptop)
         yield laptop
-    strip(lab)
 
 
 def init(lab: Lab) -> str:
@@ -307,3 +289,13 @@ def test_down_keeps_the_data(laptop: Laptop, lab: Lab) -> None:
     assert lab.host("host3").docker("service ls --quiet").lines == []
     assert laptop.run("swarm volume export shop_data - | tar -xO").lines == ROWS
     eventually(lambda: laptop.processes() == [])
+
+
+def test_a_reset_takes_the_clusters_rules_out_of_the_firewalls(lab: Lab) -> None:
+    def with_rules() -> list[str]:
+        listing = "{ ufw show added; nft list table inet own; } | grep swarm"
+        return [host.name for host in lab if host.exec(listing, check=False).out]
+
+    assert with_rules() == ["host1", "host3"]
+    play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
+    assert with_rules() == []

@@ -8,20 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusterkit import outside, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
-
-
-@pytest.fixture(scope="module")
-def hosts(lab: Lab) -> Lab:
-    """Agents on all hosts, in no cluster."""
-    with_agents(lab)
-    outside(lab)
-    return lab
 
 
 def told(*arguments: str, well: bool = False, **env: str) -> str:
@@ -33,9 +24,9 @@ def told(*arguments: str, well: bool = False, **env: str) -> str:
 
 
 @pytest.fixture
-def twins(hosts: Lab) -> Iterator[tuple[Host, Host]]:
+def twins(lab: Lab) -> Iterator[tuple[Host, Host]]:
     """host3 with the hostname and machine id of host2, as after cloning a disk."""
-    _, second, third, *_ = hosts
+    _, second, third, *_ = lab
     name, identity = third.exec("hostname").out, third.exec("cat /etc/machine-id").out
     third.exec("cat > /etc/machine-id && hostname host2", stdin=second.exec("cat /etc/machine-id").out + "\n")
     yield second, third
@@ -43,9 +34,9 @@ def twins(hosts: Lab) -> Iterator[tuple[Host, Host]]:
 
 
 @pytest.fixture
-def squatter(hosts: Lab) -> Iterator[Host]:
+def squatter(lab: Lab) -> Iterator[Host]:
     """host1, with another program listening on the managers' port."""
-    first, *_ = hosts
+    first, *_ = lab
     first.exec("systemd-run --quiet --unit=squatter python3 -m http.server 2377")
     eventually(lambda: "2377" in first.exec("ss -ltn").out)
     yield first
@@ -59,16 +50,16 @@ def test_one_run_reports_all_findings_of_all_hosts(twins: tuple[Host, Host], squ
     assert "machine id" in text and "systemd-machine-id-setup" in text
 
 
-def test_one_address_for_two_hosts(hosts: Lab) -> None:
+def test_one_address_for_two_hosts(lab: Lab) -> None:
     """Two names of the inventory for one host."""
-    text = told("--limit", "host1:host2", "-e", f"ansible_host={hosts.host('host1').address}")
+    text = told("--limit", "host1:host2", "-e", f"ansible_host={lab.host('host1').address}")
     assert (
-        f"address {hosts.host('host1').address}, as on host2" in text
+        f"address {lab.host('host1').address}, as on host2" in text
         and "set swarm_cluster_address for each host" in text
     )
 
 
-def test_without_root_the_finding_names_the_user(hosts: Lab) -> None:
+def test_without_root_the_finding_names_the_user(lab: Lab) -> None:
     become = {"ansible_become_user": "nobody", "ansible_become_method": "su", "ansible_become_flags": "-s /bin/sh"}
     assert "found user nobody wanted root fix add --become" in told("-e", json.dumps(become))
 
@@ -78,12 +69,12 @@ def test_accepted_findings_do_not_fail_preflight(twins: tuple[Host, Host]) -> No
 
 
 @pytest.mark.parametrize("zone", ["Asia/Tokyo", "America/Los_Angeles"])
-def test_the_controllers_time_zone_is_not_reported_as_clock_skew(hosts: Lab, zone: str) -> None:
+def test_the_controllers_time_zone_is_not_reported_as_clock_skew(lab: Lab, zone: str) -> None:
     told(well=True, TZ=zone)
 
 
-def test_a_host_without_python_gets_its_other_findings_too(hosts: Lab) -> None:
-    first, *_ = hosts
+def test_a_host_without_python_gets_its_other_findings_too(lab: Lab) -> None:
+    first, *_ = lab
     first.exec("mv /usr/sbin/haproxy /usr/sbin/haproxy.kept")
     try:
         first.exec("printf '#!/bin/sh\\necho HAProxy version 2.4.22' >/usr/sbin/haproxy && chmod +x /usr/sbin/haproxy")

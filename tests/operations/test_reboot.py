@@ -15,7 +15,7 @@ from tests.support.playbooks import play
 from tests.support.routers import ask
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(1800)]
 
 DROP_INS = "/etc/systemd/system/swarm-agent.service.d"
 COMPOSE = """
@@ -29,11 +29,10 @@ services:
 
 @pytest.fixture(scope="module")
 def user(lab, tmp_path_factory):
-    with failover.initialized(lab, tmp_path_factory.mktemp("user")) as user:
-        lab.images("whoami", "alpine")
-        user.write("compose.yaml", COMPOSE)
-        user.type("swarm deploy")
-        yield user
+    user = failover.initialized(lab, tmp_path_factory.mktemp("user"))
+    user.write("compose.yaml", COMPOSE)
+    user.type("swarm deploy")
+    return user
 
 
 @pytest.fixture(autouse=True)

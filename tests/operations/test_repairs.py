@@ -11,23 +11,16 @@ import pytest
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority
 from tests.lab.test_moving import elsewhere, readdress
-from tests.support.clusterkit import cluster, create, nodes, outside, task_containers, with_agents
+from tests.support.clusterkit import cluster, create, nodes, task_containers
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.ends_lab, pytest.mark.timeout(600)]
 
 
 @pytest.fixture
 def first(lab):
-    yield cluster(with_agents(lab))
-    for host in lab:
-        host.exec("systemctl start swarm-agent")
-    try:
-        outside(lab)
-    finally:
-        if elsewhere(lab.host("host1")) in lab.host("host1").exec("ip -4 address show dev eth0").out:
-            readdress(lab.host("host1"), lab.host("host1").address)
+    return cluster(lab)
 
 
 def ids(manager):

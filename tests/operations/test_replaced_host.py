@@ -6,22 +6,21 @@ The tests share one cluster and build on each other.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
 from tests.support.disasters import NotesCluster, notes_cluster
+from tests.support.labkit import Lab
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(3600)]
 
 KEY = "/etc/ssh/ssh_host_ed25519_key"
 
 
 @pytest.fixture(scope="module")
-def notes() -> Iterator[NotesCluster]:
-    with notes_cluster(database_on="host3") as notes:
-        yield notes
+def notes(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> NotesCluster:
+    return notes_cluster(lab, tmp_path_factory.mktemp("notes"), database_on="host3")
 
 
 def hosts(notes: NotesCluster) -> dict[str, dict]:
@@ -79,7 +78,7 @@ def lose_built_images(notes: NotesCluster, *names: str) -> None:
 def test_another_server_takes_over_constraints_and_a_deployment_brings_lost_images_back(notes: NotesCluster) -> None:
     first = notes.lab.host("host1")
     first.docker("service update --detach --constraint-add node.hostname==host3 notes_db")
-    notes.renew("host4")
+    notes.renew("host4", installed=True)
     notes.lose("host3")
     lose_built_images(notes, "host1", "host2")
 

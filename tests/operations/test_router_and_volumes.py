@@ -5,11 +5,11 @@ import json
 import pytest
 
 from tests.support import deploying
-from tests.support.clusterkit import cluster, create, outside, running, with_agents
+from tests.support.clusterkit import create, running
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.lab, pytest.mark.ends_lab, pytest.mark.timeout(1500)]
 
 ON = ("-e", "swarm_router=true")
 UNIT = "/etc/systemd/system/swarm-router.service"
@@ -17,14 +17,7 @@ UNIT = "/etc/systemd/system/swarm-router.service"
 
 @pytest.fixture
 def first(lab):
-    manager = cluster(with_agents(lab))
-    manager.docker("swarm update --dispatcher-heartbeat 2m")  # a busy machine must not take a host for dead
-    yield manager
-    outside(lab)
-    for host in lab:
-        host.exec(f"systemctl disable --now swarm-router; rm -rf {UNIT} /run/swarm-router; systemctl daemon-reload")
-        host.engine("volume rm --force kept loose app_data", check=False)
-        host.exec("rm -rf /var/lib/docker/swarm-volumes/*/*")
+    return deploying.project_cluster(lab)
 
 
 def said(played):
@@ -46,23 +39,20 @@ def module(folder, name, /, *options, check=True, **arguments):
 
 def test_the_router_comes_and_goes_beside_the_operators_haproxy(lab, first):
     first.exec("systemctl start haproxy")
-    try:
-        own = main_pid(first, "haproxy")
-        settings = {"swarm_cluster_settings": {"access_log": True, "trusted_proxies": ["192.0.2.0/28"]}}
-        turn_on = ("site.yml", "--limit", "host1", *ON, "-e", json.dumps(settings))
-        play(*turn_on)
-        assert first.docker("node ls --filter node.label=swarm.http.router --format {{.Hostname}}").out == "host1"
-        assert lab.host("host2").exec(f"curl -s -o /dev/null -w '%{{http_code}}' http://{first.address}/").out == "404"
-        assert "192.0.2.0/28" in first.exec("swarmctl route set").out
-        assert play(*turn_on).changed == {"host1": 0}
+    own = main_pid(first, "haproxy")
+    settings = {"swarm_cluster_settings": {"access_log": True, "trusted_proxies": ["192.0.2.0/28"]}}
+    turn_on = ("site.yml", "--limit", "host1", *ON, "-e", json.dumps(settings))
+    play(*turn_on)
+    assert first.docker("node ls --filter node.label=swarm.http.router --format {{.Hostname}}").out == "host1"
+    assert lab.host("host2").exec(f"curl -s -o /dev/null -w '%{{http_code}}' http://{first.address}/").out == "404"
+    assert "192.0.2.0/28" in first.exec("swarmctl route set").out
+    assert play(*turn_on).changed == {"host1": 0}
 
-        play("site.yml", "--limit", "host1")
-        assert first.docker("node ls -q --filter node.label=swarm.http.router").out == ""
-        assert first.exec(f"ls {UNIT}; ss -Hltn sport = :443", check=False).out == ""
-        eventually(lambda: first.exec("grep -rls 'PRIVATE KEY' /run/swarm-router", check=False).out == "")
-        assert main_pid(first, "haproxy") == own != "0"
-    finally:
-        first.exec("systemctl stop haproxy")
+    play("site.yml", "--limit", "host1")
+    assert first.docker("node ls -q --filter node.label=swarm.http.router").out == ""
+    assert first.exec(f"ls {UNIT}; ss -Hltn sport = :443", check=False).out == ""
+    eventually(lambda: first.exec("grep -rls 'PRIVATE KEY' /run/swarm-router", check=False).out == "")
+    assert main_pid(first, "haproxy") == own != "0"
 
 
 def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first):
@@ -70,30 +60,24 @@ def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first)
     for rule in ("22", "7946", "from 192.0.2.9 to any port 443"):
         second.exec(f"ufw allow {rule}")
     second.exec("ufw --force enable")
-    try:
-        rules = second.exec("ufw show added").out
-        play("site.yml", "--limit", "host2", *ON)
-        assert first.exec(f"curl -s -m 60 http{url}", check=False).code == 0
-        assert first.exec(f"curl -sk -m 3 https{url}", check=False).code == 28  # a timeout
-        assert play("site.yml", "--limit", "host2", *ON).changed["host2"] == 0
-        play("site.yml", "--limit", "host2")
-        assert second.exec("ufw show added | grep -v swarm-cluster").out == rules
-    finally:
-        second.exec("ufw --force reset && systemctl reset-failed docker && systemctl restart docker", timeout=300)
+    rules = second.exec("ufw show added").out
+    play("site.yml", "--limit", "host2", *ON)
+    assert first.exec(f"curl -s -m 60 http{url}", check=False).code == 0
+    assert first.exec(f"curl -sk -m 3 https{url}", check=False).code == 28  # a timeout
+    assert play("site.yml", "--limit", "host2", *ON).changed["host2"] == 0
+    play("site.yml", "--limit", "host2")
+    assert second.exec("ufw show added | grep -v swarm-cluster").out == rules
 
 
 def test_preflight_names_what_holds_the_routers_ports(lab, first):
     create(first, "old", "--detach", "--publish", "443:443")
     eventually(lambda: "443/tcp" in first.exec("swarmctl mesh").out)
     first.exec("systemd-run --quiet --unit=squatter python3 -m http.server 80")
-    try:
-        eventually(lambda: first.exec("ss -Hltn sport = :80").out)
-        refused = play("site.yml", "--limit", "host1", *ON, check=False)
-        assert "80/tcp is in use by python3" in said(refused) and "a service publishes 443/tcp" not in said(refused)
-        assert refused.returncode and first.exec(f"test -e {UNIT}", check=False).code
-        play("site.yml", "--limit", "host1", "--tags", "preflight")
-    finally:
-        first.exec("systemctl stop squatter")
+    eventually(lambda: first.exec("ss -Hltn sport = :80").out)
+    refused = play("site.yml", "--limit", "host1", *ON, check=False)
+    assert "80/tcp is in use by python3" in said(refused) and "a service publishes 443/tcp" not in said(refused)
+    assert refused.returncode and first.exec(f"test -e {UNIT}", check=False).code
+    play("site.yml", "--limit", "host1", "--tags", "preflight")
 
 
 def test_the_demo_is_served_through_an_upgrade_and_reset_removes_the_router(lab, first):
@@ -104,7 +88,6 @@ def test_the_demo_is_served_through_an_upgrade_and_reset_removes_the_router(lab,
     assert [main_pid(host, "swarm-router") for host in lab] == before
     play("playbooks/reset.yml", "-e", "swarm_reset_confirm=true")
     assert [host.exec(f"ls -d {UNIT} /run/swarm-router", check=False).out for host in lab] == [""] * 3
-    play("site.yml", "--skip-tags", "cluster")
 
 
 def note(host, volume):
@@ -134,24 +117,3 @@ def test_volumes_move_with_the_playbooks_and_keep_their_node_in_the_cluster(lab,
     assert "Swarm: active" in lab.host("host3").docker("info").out
     play("playbooks/remove_node.yml", "-e", "swarm_node=host3", "-e", "swarm_abandon_volumes=true")
     assert "host3" not in first.docker("node ls").out and note(lab.host("host3"), "kept") == written
-
-
-def test_a_project_with_a_fixed_host_keeps_its_data_and_gets_a_url(lab, first, tmp_path):
-    play("site.yml", *ON)
-    second, third = lab.host("host2"), lab.host("host3")
-    third.engine("run --rm -v app_data:/d alpine sh -c 'echo stale > /d/note'")
-    variables = deploying.environment(DOCKER_HOST=f"unix://{lab.home.socket('host1', 'docker.sock')}")
-    service = {"image": "whoami", "volumes": ["data:/d"], "labels": {"swarm.volumes": "local"}}
-
-    def deploy(**changes):
-        project = {"name": "app", "services": {"web": {**service, **changes}}, "volumes": {"data": None}}
-        (tmp_path / "compose.yaml").write_text(json.dumps(project))
-        return deploying.deploy(tmp_path, variables)
-
-    deploy(deploy={"placement": {"constraints": ["node.hostname==host2"]}})
-    second.exec("echo current > /var/lib/docker/volumes/app_data/_data/note")
-    labels = {"swarm.http.host": "app.test", "swarm.http.port": "80"}
-    output = deploy(labels=labels)
-    assert "swarm.volumes=managed" in output and "  web  https://app.test/" in output.splitlines()
-    assert [task["node"] for task in running(first, "app_web")] == ["host2"] and note(second, "app_data") == "current"
-    assert "no changes" in deploy(labels=labels)

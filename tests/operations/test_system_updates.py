@@ -7,42 +7,34 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, ClientError
 from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import Tunnel
+from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE
 
 from tests.support.clusterkit import nodes
-from tests.support.labkit import ROOT, Host, Lab, run
+from tests.support.labkit import Host, Lab
 from tests.support.playbooks import Played, play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.lab(count=2, managers=2, engine=BARE, installed=False),
+    pytest.mark.story,
+    pytest.mark.timeout(1800),
+]
 
-COMMAND = str(ROOT / "tests" / "lab" / "lab")
 REPLACE_LIBC = 'libc=$(realpath /usr/lib/*-linux-gnu/libc.so.6) && cp "$libc" "$libc.new" && mv "$libc.new" "$libc"'
 SPARED = ("swarm-router", "swarm-address", "swarm-agent", "docker", "containerd")
 CAUSE = "is gone from this host, as after an upgrade of the distribution"
 HEALTH = "/.well-known/swarm-router/health"
 
 
-@pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("LAB_NAME", os.environ.get("LAB_NAME", "") + "updates")
-        run([COMMAND, "down"], timeout=300)
-        try:
-            run([COMMAND, "up", "--bare", "--hosts", "2", "--managers", "2"], timeout=1800)
-            lab = Lab()
-            for host in lab:
-                host.exec("lab-firewall", "none", timeout=300)
-            yield lab
-        finally:
-            if not os.environ.get("KEEP"):
-                run([COMMAND, "down"], timeout=300)
+@pytest.fixture(scope="module", autouse=True)
+def no_firewalls(lab: Lab) -> None:
+    for host in lab:
+        host.exec("lab-firewall", "none", timeout=300)
 
 
 @pytest.fixture(scope="module")

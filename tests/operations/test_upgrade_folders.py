@@ -1,17 +1,16 @@
-"""Release 0.6 deploys a project with a data folder, writable content, a history and backups in `cluster`.
+"""The last release deploys a project with a data folder, writable content, a history and backups in `cluster`.
 
 This checkout upgrades the hosts while clients write. The tests share one cluster and run in order.
 """
 
 import pytest
 
-from swarm_agent.model import levels
-from tests.releases.starts import STARTS
+from tests.releases.starts import LAST
 from tests.support.released_notes import installed, upgrade_under_load
 from tests.support.upgrading import containers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(1800)]
 
 FILES = """\
 services:
@@ -25,6 +24,7 @@ services:
       labels:
         swarm.backup.repository: cluster
         swarm.backup.password: backup_password
+        swarm.volumes.content: /www
 """
 
 
@@ -47,22 +47,22 @@ def versions(notes):
 @pytest.fixture(scope="module")
 def notes(lab, tmp_path_factory):
     """Three deployments of the release. Each volume has a backup, and has changed since."""
-    with installed(lab, STARTS["0.6"][0], tmp_path_factory) as notes:
-        project = notes.project
-        project.write("compose.override.yaml", FILES)
-        for version in ("first", "second", "third"):
-            edit(project, version)
-            notes.deploy_with_the_release()
-        assert notes.write("from the release")
-        project.inside("files", "echo early > /data/file")
-        for volume in ("notes_data", "notes.data"):
-            project.manager.exec(f"swarmctl volume backup {volume}", timeout=300)
-        project.inside("files", "echo late > /data/file; echo kept > /www/upload")
-        yield notes
+    notes = installed(lab, LAST, tmp_path_factory)
+    project = notes.project
+    project.write("compose.override.yaml", FILES)
+    for version in ("first", "second", "third"):
+        edit(project, version)
+        notes.deploy_with_the_release()
+    assert notes.write("from the release")
+    project.inside("files", "echo early > /data/file")
+    for volume in ("notes_data", "notes.data"):
+        project.manager.exec(f"swarmctl volume backup {volume}", timeout=300)
+    project.inside("files", "echo late > /data/file; echo kept > /www/upload")
+    return notes
 
 
 def test_the_upgrade_keeps_each_container_certificate_and_write(lab, notes):
-    assert (len(containers(lab)), notes.level()) == (4, levels.V0_6)
+    assert len(containers(lab)) == 4
     upgrade_under_load(lab, notes)
 
 
@@ -92,7 +92,7 @@ def test_a_rollback_brings_the_code_and_content_of_the_release(notes):
 def test_a_changed_project_keeps_the_data_and_takes_over_what_a_task_wrote(notes):
     project, records = notes.project, notes.records()
     project.inside("files", "echo kept > /www/upload")
-    project.write("compose.override.yaml", FILES + "        swarm.volumes.merged: /www\n")
+    project.write("compose.override.yaml", FILES.replace("swarm.volumes.content", "swarm.volumes.merged"))
     project.deploy()
     assert (versions(notes), notes.records()) == (["fourth"] * 3, records)
     assert read(notes, "/data/file", "/www/upload") == ["late", "kept"]

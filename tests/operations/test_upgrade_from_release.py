@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,17 +18,20 @@ import pytest
 import yaml
 
 from swarm_agent.model import levels
-from tests.releases.starts import STARTS
+from tests.releases.starts import LAST, OLDEST
 from tests.support import deploying
 from tests.support.checkouts import Checkout
-from tests.support.clusterkit import http, nodes, outside, running, with_agents
+from tests.support.clusterkit import http, nodes, outside, running
 from tests.support.labkit import Host, Lab
-from tests.support.playbooks import Played, play
+from tests.support.new_hosts import new_lab
+from tests.support.playbooks import Played
 from tests.support.upgrading import Load, containers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(1800)]
 
+STARTS = {"oldest": (OLDEST, 3), "last-one-manager": (LAST, 1)}
+"""The commit of a release, and how many of the three hosts are managers."""
 CHOSEN = {commit: (commit, 3)} if (commit := os.environ.get("UPGRADE_FROM")) else STARTS
 
 PORT = 8087
@@ -58,6 +62,12 @@ class Site:
     folder: Path
     version: str = ""
     objects: Any = None
+
+    @property
+    def level(self) -> int:
+        """The release's feature level. The oldest release has no file of levels."""
+        file = self.release.folder / "agent" / "swarm_agent" / "model" / "levels.py"
+        return int(re.search(r"^CURRENT\b.*= (\d+)", file.read_text(), re.MULTILINE)[1]) if file.exists() else 1
 
     @property
     def first(self) -> Host:
@@ -132,33 +142,19 @@ def check_worker(site: Site) -> None:
 
 
 @pytest.fixture(scope="module", params=list(CHOSEN))
-def site(request: pytest.FixtureRequest, lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """The release's cluster and backup. host3 goes back to the release from this checkout's agent."""
+def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """The release's cluster and backup."""
     commit, managers = CHOSEN[request.param]
-    site = Site(lab, Checkout.of(commit, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
-    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release, managers)))
-    (site.folder / "key").write_text("a passphrase")
-    outside(with_agents(lab))
-    try:
-        play("playbooks/reset.yml", "--limit", "host1,host2", "-e", "swarm_reset_confirm=yes")
-        assert site.first.exec(f"ls -d /etc/systemd/system/swarm-agent* {SOCKET}", check=False).out == ""
+    with new_lab(installed=False) as lab:
+        site = Site(lab, Checkout.of(commit, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
+        (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release, managers)))
+        (site.folder / "key").write_text("a passphrase")
         site.old("site.yml")
+        lab.images("alpine", "whoami")
         site.old("playbooks/services.yml", *site.extra(**DECLARED))
         site.old("playbooks/backup.yml", *site.backup)
         [site.version], site.objects = versions(lab), declared(site.first)
         yield site
-    finally:
-        clean_up(site)
-
-
-def clean_up(site: Site) -> None:
-    """Leave the hosts in no cluster, with this checkout's agent and no settings."""
-    for host in site.lab:
-        host.engine("rm --force plain", check=False)
-        host.exec(f"docker --host unix://{SOCKET} swarm leave --force", check=False, timeout=120)
-    if any(host.exec("grep --quiet dns_port /etc/swarm-agent/agent.toml", check=False).code != 1 for host in site.lab):
-        play("site.yml", "--skip-tags", "cluster")
-    outside(site.lab)
 
 
 def test_the_command_works_on_the_release_or_says_what_it_lacks(site, tmp_path):
@@ -168,8 +164,10 @@ def test_the_command_works_on_the_release_or_says_what_it_lacks(site, tmp_path):
     assert me.type("echo a | swarm -p shop exec web cat") == "a"
     me.write("compose.yaml", "services: {web: {image: whoami, volumes: [./www:/www]}}")
     me.write("www/index", "page")
-    lacking = ["-p new deploy --dry-run"]
-    if "cluster 4" not in me.type("swarm status"):
+    lacking = []
+    if site.level < levels.V0_7:
+        lacking += ["-p new deploy --dry-run"]
+    if site.level < levels.V0_6:
         lacking += ["-p shop rollback", "-p shop run web", "volume export data here"]
     for command in lacking:
         assert "upgrade" in me.type(f"swarm {command}", code=1).lower()
@@ -216,6 +214,8 @@ def test_the_same_command_lines_then_change_nothing(site):
 
 
 def test_the_release_is_now_too_old_to_install(site):
+    if site.level == levels.CURRENT:
+        pytest.skip("this checkout has the feature level of the last release")
     before = versions(site.lab), processes(site.lab)
     refused = site.new("site.yml", *site.extra(agent_archive=f".cache/{site.version}.tar.gz"), check=False)
     assert refused.returncode != 0 and f"but the cluster has level {levels.CURRENT}" in " ".join(refused.stdout.split())

@@ -4,27 +4,23 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.docs_commands import of_page
-from tests.support.clusterkit import cluster, http, outside, running, with_agents
+from tests.support.clusterkit import cluster, http, running
 from tests.support.labkit import ROOT, Host, Lab, run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 DAEMON_JSON = "/etc/docker/daemon.json"
 
 
 @pytest.fixture(scope="module")
-def first(lab: Lab) -> Iterator[Host]:
-    with_agents(lab)
-    yield cluster(lab)
-    lab.restore()
-    outside(lab)
+def first(lab: Lab) -> Host:
+    return cluster(lab)
 
 
 def changes(output: str) -> int:
@@ -171,3 +167,8 @@ def test_removing_a_host_adopting_its_swarm_and_adding_it_again(first: Host, lab
     assert changes(verb("add_nodes", "-e", archive)) == 0
     shown = verb("status")
     assert "3 nodes, 1 of them managers" in shown and "service legacy" in shown
+
+
+def test_netcheck_passes_while_the_agents_hold_the_ports(first: Host) -> None:
+    told = " ".join(verb("netcheck").split())
+    assert told.count("ok, mtu 1500") == 6 and "note:" not in told

@@ -1,10 +1,4 @@
-"""The clusters from which tests/operations/test_upgrade_from_release.py starts."""
+"""The releases from which the upgrade tests start on real hosts. The recorded names and data cover all releases."""
 
-STARTS = {
-    "0.6": ("cf043d65", 3),
-    "0.5": ("57f1fcbc", 3),
-    "0.4": ("9ae54e9f", 3),
-    "0.4-one-manager": ("9ae54e9f", 1),
-    "0.3": ("c8b5bad", 3),
-}
-"""The commit of a release, and how many of the three hosts are managers."""
+OLDEST = "c8b5bad"  # 0.3
+LAST = "de826534"  # 0.7

@@ -12,7 +12,7 @@ from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
 _with_agent: set[str] = set()
-"""Hosts that got the agent in this test run."""
+"""Hosts that got the agent in this run."""
 
 BRIEFLY = "--update-monitor=1s"
 """Option for `docker service create` that shortens how long the CLI monitors running tasks before it returns.
@@ -22,15 +22,14 @@ It also applies when the service is scaled or updated later. The default is 5 s.
 
 
 def has_agent(host: Host) -> bool:
-    """Whether the host got the agent in this test run, and it still runs."""
+    """Whether the host got the agent in this run, and it still runs."""
     return host.name in _with_agent and host.exec("systemctl is-active swarm-agent", check=False).code == 0
 
 
 def with_agents(lab: Lab) -> Lab:
     """Return the lab with this checkout's agent running on every host and all images loaded.
 
-    Agents are installed once per test run. Set LAB_DEPLOYED=1 to skip the installation, which speeds up repeated runs
-    while you write a test.
+    Benchmarks use it on hosts that last. Agents are installed once per run. LAB_DEPLOYED=1 skips the installation.
     """
     if not os.environ.get("LAB_DEPLOYED"):
         lacking = [host.name for host in lab if not has_agent(host)]
@@ -108,3 +107,9 @@ def http(host: Host, port: int) -> Any:
         return host.http(port)
     except OSError:
         return None
+
+
+def promote_workers(first: Host) -> None:
+    """Make host2 and host3 managers, and wait until they are part of the quorum."""
+    first.docker("node promote host2 host3")
+    eventually(lambda: sorted(node["ManagerStatus"] for node in nodes(first)) == ["Leader", "Reachable", "Reachable"])

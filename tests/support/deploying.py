@@ -8,7 +8,7 @@ import subprocess
 import sys
 import textwrap
 
-from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.clusterkit import cluster, running
 from tests.support.labkit import ROOT
 
 COMMAND = (sys.executable, "-m", "swarm_cli", "deploy")
@@ -42,24 +42,11 @@ def deploy(project, variables, *arguments, code=0):
     return output
 
 
-@contextlib.contextmanager
 def project_cluster(lab):
-    """Yield the manager of a new cluster. The hosts have no volumes before and after, and keep only their images."""
-    first = cluster(with_agents(lab))
-    first.docker("swarm update --dispatcher-heartbeat 2m")  # a busy machine must not take a host for dead
-    for host in lab:  # a project would adopt the volume that an earlier file has left under its name
-        host.engine("volume", "rm", *host.engine("volume ls -q").lines, check=False)
-    listings = {"volume rm": "volume ls -q", "rmi": "images -aq --no-trunc"}
-    before = {(host, remove): host.engine(show).lines for host in lab for remove, show in listings.items()}
-    try:
-        yield first
-    finally:
-        outside(lab)
-        for (host, remove), known in before.items():
-            added = [name for name in host.engine(listings[remove]).lines if name not in known]
-            host.engine(*remove.split(), "--force", *dict.fromkeys(added), check=False)
-        for host in lab:
-            host.exec("rm -rf /var/lib/docker/swarm-volumes/*")
+    """Return the manager of a new cluster, which takes no host for dead on a busy machine."""
+    first = cluster(lab)
+    first.docker("swarm update --dispatcher-heartbeat 2m")
+    return first
 
 
 def laptop(lab, folder, manager, user="root"):

@@ -1,12 +1,11 @@
 """The tutorial's application before and after a disaster, on hosts that may be destroyed.
 
-    with notes_cluster() as notes:          # `swarm init`, `swarm deploy`, records, a backup, later records
-        notes.lose("host3")
-        notes.run("swarm host replace host3 --yes")
-        notes.check("host1", "host2")       # the backup's records, over HTTPS, with the same certificate
+    notes = notes_cluster(lab, folder)      # `swarm init`, `swarm deploy`, records, a backup, later records
+    notes.lose("host3")
+    notes.run("swarm host replace host3 --yes")
+    notes.check("host1", "host2")           # the backup's records, over HTTPS, with the same certificate
 
-The hosts are a lab of their own, so do not use the fixture `lab` beside it. With KEEP=1 they stay afterwards. The lab
-reaches no registry; instead, each host has the example's base images.
+The lab reaches no registry; instead, each host has the example's base images.
 """
 
 from __future__ import annotations
@@ -19,18 +18,16 @@ import secrets
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pexpect
-import pytest
 
 from tests.support import s3, stand_ins
 from tests.support.cli import ssh_folder
 from tests.support.labkit import ROOT, Host, Lab, Result, run
+from tests.support.new_hosts import renew_hosts
 from tests.support.records import SAVED, Site, post
 from tests.support.waiting import eventually
 
@@ -45,8 +42,8 @@ class NotesCluster:
     `backed_up` are the records in the last backup, `later` those that only the volume has.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self.lab, self.folder, self.project = Lab(), folder, folder / "notes"
+    def __init__(self, lab: Lab, folder: Path) -> None:
+        self.lab, self.folder, self.project = lab, folder, folder / "notes"
         self.backed_up: list[str] = []
         self.later: list[str] = []
         self.root = self.fingerprint = ""
@@ -90,17 +87,16 @@ class NotesCluster:
         """These hosts as arguments of `swarm`."""
         return " ".join(f"root@{self.lab.host(name).address}" for name in names)
 
-    def deploy(self, managers: int | None) -> None:
+    def deploy(self) -> None:
         """Follow the tutorial up to the first deployment."""
         shutil.copytree(ROOT / "examples" / "notes", self.project)
         passwords = (f"{name}_PASSWORD={secrets.token_hex(16)}\n" for name in ("DB", "BACKUP"))
         (self.project / ".env").write_text("".join(passwords))
         first, *others = self.lab
-        first.exec("systemctl start docker", timeout=300)
         stand_ins.load(self.lab.home, first.name)
         first.engine("save", "--output", str(self._images), *stand_ins.RECIPES, timeout=300)
         self._give_images(others)
-        self.run(f"swarm init {self.servers(*self.lab.hosts)}" + (f" --managers {managers}" if managers else ""))
+        self.run(f"swarm init {self.servers(*self.lab.hosts)}")
         self.run("swarm deploy")
         self.root = self.run("swarm route ca").out
         self.fingerprint = eventually(lambda: self.served_by(first.name)[0], 120)
@@ -144,9 +140,12 @@ class NotesCluster:
         for name in names:
             self.lab.host(name).kill()
 
-    def renew(self, *names: str) -> None:
-        """Make these hosts empty servers. A name that the lab lacks, such as host4, adds one."""
-        run([_LAB, "renew", *names], timeout=600)
+    def renew(self, *names: str, installed: bool = False) -> None:
+        """Make these hosts new servers, empty or with the agent. A name that the lab lacks, such as host4, adds one."""
+        if installed:
+            renew_hosts(self.lab, *names)
+        else:
+            run([_LAB, "renew", *names], timeout=600)
         self.lab = Lab()
         self._give_images([self.lab.host(name) for name in names])
 
@@ -182,24 +181,14 @@ class NotesCluster:
             list(pool.map(give, hosts))
 
 
-@contextlib.contextmanager
-def notes_cluster(count: int = 3, managers: int | None = None, database_on: str = "") -> Iterator[NotesCluster]:
-    """New hosts that serve the tutorial's application. Its last backup has three records, and three more came later."""
-    with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory(prefix="notes-") as folder:
-        patch.setenv("LAB_NAME", os.environ["LAB_NAME"] + "lost")
-        run([_LAB, "down"], timeout=300)
-        try:
-            run([_LAB, "up", "--hosts", str(count)], timeout=1800)
-            # What a kept lab needs lies in its own folder, which `lab down` removes.
-            notes = NotesCluster(Lab().home.directory / "user" if os.environ.get("KEEP") else Path(folder))
-            notes.deploy(managers)
-            if database_on and notes.owner() != database_on:
-                notes.run(f"swarm volume move {VOLUME} {database_on}")
-                eventually(lambda: notes.served_by("host1"), 180)
-            notes.write()
-            notes.back_up()
-            notes.write()
-            yield notes
-        finally:
-            if not os.environ.get("KEEP"):
-                run([_LAB, "down"], timeout=300)
+def notes_cluster(lab: Lab, folder: Path, database_on: str = "") -> NotesCluster:
+    """Let the hosts serve the tutorial's application. Its last backup has three records, and three more came later."""
+    notes = NotesCluster(lab, folder)
+    notes.deploy()
+    if database_on and notes.owner() != database_on:
+        notes.run(f"swarm volume move {VOLUME} {database_on}")
+        eventually(lambda: notes.served_by("host1"), 180)
+    notes.write()
+    notes.back_up()
+    notes.write()
+    return notes

@@ -9,9 +9,7 @@ from typing import NamedTuple
 from tests.support import debian_stand_in
 from tests.support.deploying import RemoteProject, laptop
 from tests.support.faults import WAIT, get, nodes
-from tests.support.playbooks import play
 from tests.support.records import SAVED, WRONG, Site, Writers
-from tests.support.tutorial import start_over
 from tests.support.waiting import eventually
 
 STACK = "notes-ha"
@@ -34,47 +32,28 @@ def holders(hosts, address):
     return [host.name for host in hosts if host.exec(f"ip -4 -o address show to {address}").out]
 
 
-def clear(lab):
-    """Remove the cluster with its routers and their address, and the example's data and images."""
-    lab.restore()
-    for host in lab:
-        files = "/etc/systemd/system/swarm-address.service /etc/swarm-agent/floating"
-        host.exec(f"systemctl disable --now swarm-address; rm -rf {files}")
-    start_over(lab)
-    images = " ".join(f"-f 'reference={name}'" for name in (f"swarm-build/{STACK}", debian_stand_in.IMAGE))
-    for host in lab:
-        host.exec(f"docker volume rm $(docker volume ls -qf name={STACK}_)", check=False)
-        host.exec(f"docker rmi -f $(docker images -q {images})", check=False, timeout=WAIT)
-
-
-@contextmanager
 def initialized(lab, folder):
-    """Yield a user who has run `swarm init` on three hosts, in a copy of the example."""
+    """Return a user who has run `swarm init` on three hosts, in a copy of the example."""
     first = lab.host("host1")
     variables = laptop(lab, folder, first) | {"SWARM_CLUSTER": "lab"}
     del variables["DOCKER_HOST"]
     user = RemoteProject(first, shutil.copytree(debian_stand_in.EXAMPLE, folder / STACK), variables)
-    clear(lab)
-    try:
-        servers = " ".join(f"root@{host.address}" for host in lab)
-        user.type(f"swarm init --router-address {floating(lab).address} {servers}")
-        yield user
-    finally:
-        clear(lab)
-        play("site.yml", "--skip-tags", "cluster")  # a test may have reset the hosts
+    servers = " ".join(f"root@{host.address}" for host in lab)
+    user.type(f"swarm init --router-address {floating(lab).address} {servers}")
+    return user
 
 
 @contextmanager
 def deployed(lab, folder):
     """Yield the running example, while a client writes to it."""
-    with initialized(lab, folder) as user:
-        debian_stand_in.load(user.manager)
-        user.write(".env", "DB_PASSWORD=one\nBACKUP_PASSWORD=two\n")
-        user.type("swarm deploy --timeout 900")
-        notes = Notes(lab, user)
-        with notes.writers:
-            notes.settle()
-            yield notes
+    user = initialized(lab, folder)
+    debian_stand_in.load(user.manager)
+    user.write(".env", "DB_PASSWORD=one\nBACKUP_PASSWORD=two\n")
+    user.type("swarm deploy --timeout 900")
+    notes = Notes(lab, user)
+    with notes.writers:
+        notes.settle()
+        yield notes
 
 
 class Notes:

@@ -1,6 +1,6 @@
 """Lab hosts for tests: `lab` is a fixture, and hosts are objects that run commands and inject faults.
 
-    from tests.support.labkit import lab                # in a conftest.py
+    from tests.support.new_hosts import lab             # in a conftest.py
     from tests.support.waiting import eventually        # in a test
 
     def test_tasks_move(lab):
@@ -16,7 +16,6 @@ all its output, unless `check=False`. Nothing here sleeps for a fixed time: `eve
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import shlex
@@ -27,8 +26,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "collections"))
@@ -175,10 +172,6 @@ class Lab:
         lab.heal()
         return lab
 
-    def grow(self, count: int) -> Lab:
-        """Add hosts up to `count` and return the larger lab. New hosts have no agent and stay until `shrink`."""
-        return Lab.up(count)
-
     def shrink(self, count: int) -> None:
         """Remove all but the first `count` hosts."""
         if len(self.hosts) > count:
@@ -239,45 +232,3 @@ class Lab:
             return False
         present = hosts.machines(self.home)
         return all(name in present and present[name].state == "running" for name in self.hosts)
-
-
-@contextlib.contextmanager
-def bare_lab(count: int = 3) -> Iterator[Lab]:
-    """New bare hosts. They are a lab of their own, so the usual hosts keep what other files have installed.
-
-    Meanwhile playbooks run on them. With KEEP=1 they stay afterwards.
-    """
-    command = str(ROOT / "tests" / "lab" / "lab")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("LAB_NAME", os.environ["LAB_NAME"] + "bare")
-        run([command, "down"], timeout=300)
-        try:
-            run([command, "up", "--bare", "--hosts", str(count)], timeout=1800)
-            yield Lab()
-        finally:
-            if not os.environ.get("KEEP"):
-                run([command, "down"], timeout=300)
-
-
-@pytest.fixture(scope="session")
-def lab() -> Iterator[Lab]:
-    """Three hosts, ready. They stay for the next run, unless `pytest -n` made them for one of its processes."""
-    lab = Lab.up(3)
-    if store := os.environ.get("LAB_STORE"):
-        lab.use_store(store)
-    yield lab
-    if WORKER != "gw0":
-        run([str(ROOT / "tests" / "lab" / "lab"), "down"], timeout=300)
-        return
-    Lab().restore()  # reload, because tests may have added or removed hosts
-    registry.stop(lab.home)
-
-
-@pytest.fixture(scope="module")
-def classic_store(lab: Lab) -> Iterator[None]:
-    """The hosts have the classic image store during a file's tests, unless LAB_STORE names the store of the run."""
-    before = lab.home.load().store or "classic"
-    lab.use_store(os.environ.get("LAB_STORE") or "classic")
-    yield
-    lab.restore()
-    lab.use_store(before)

@@ -2,7 +2,7 @@
 
 import shutil
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -12,10 +12,7 @@ import yaml
 from swarm_agent.model import levels
 from tests.support import deploying, stand_ins
 from tests.support.checkouts import Checkout
-from tests.support.clusterkit import outside, with_agents
-from tests.support.playbooks import play
 from tests.support.records import SAVED, Site, Writers, post, violations
-from tests.support.tutorial import start_over
 from tests.support.upgrading import containers
 from tests.support.waiting import eventually
 
@@ -63,25 +60,18 @@ def inventory(lab):
     return {"all": {"vars": shared, "children": {"managers": {"hosts": hosts}}}}
 
 
-@contextmanager
 def installed(lab, commit, tmp_path_factory):
-    """Yield the release's own example, not yet deployed, and its cluster."""
+    """Return the release's own example, not yet deployed, and its cluster."""
     release = Checkout.of(commit, tmp_path_factory.mktemp("release"))
     home, first = tmp_path_factory.mktemp("home"), lab.host("host1")
     (home / "hosts.yml").write_text(yaml.safe_dump(inventory(lab)))
     folder = shutil.copytree(release.folder / "examples" / "notes", home / "notes")
     project = deploying.RemoteProject(first, folder, deploying.laptop(lab, home, first))
     project.write(".env", "DB_PASSWORD=one\nBACKUP_PASSWORD=two\n")
-    start_over(with_agents(lab))
-    try:
-        play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
-        release.play(home / "hosts.yml", "site.yml")
-        stand_ins.load(lab.home, first.name)
-        yield Notes(project, home / "hosts.yml", release)
-    finally:
-        start_over(lab)
-        play("site.yml", "--skip-tags", "cluster")
-        outside(lab)
+    release.play(home / "hosts.yml", "site.yml")
+    lab.images("alpine")
+    stand_ins.load(lab.home, first.name)
+    return Notes(project, home / "hosts.yml", release)
 
 
 def upgrade_under_load(lab, notes):

@@ -5,10 +5,12 @@ from contextlib import closing, contextmanager
 
 from tests.support.alarms import Alarms, unnamed
 from tests.support.checked_out import commit_number
+from tests.support.clusterkit import cluster
 from tests.support.faults import WAIT, Faults, is_whole
 from tests.support.reader import Reader
 from tests.support.records import Site, Writers, violations
-from tests.support.tutorial import PAGE, start_over
+from tests.support.routers import routers
+from tests.support.tutorial import PAGE
 from tests.support.waiting import eventually
 
 
@@ -17,21 +19,24 @@ def seed():
 
 
 @contextmanager
-def deployed(lab, home):
+def deployed(home, preparation=PAGE["On this machine"]):
     """Yield somebody who has followed the tutorial up to the first deployment."""
-    start_over(lab)
-    inventory = lab.home.inventory.read_text()
     with closing(Reader(XDG_CONFIG_HOME=str(home), no_proxy="notes.test")) as reader:
-        try:
-            reader.follow(PAGE["On this machine"])
-            reader.type("swarm encryption on")  # as on rented servers, whose addresses are public
-            assert "ssh://" in reader.type("swarm cluster ls")
-            reader.type(f"HOME={home}")
-            reader.follow(PAGE["Deploy"])
-            yield reader
-        finally:
-            lab.home.inventory.write_text(inventory)  # `make up` has turned the routers on
-            start_over(lab)
+        reader.follow(preparation)
+        reader.type("swarm encryption on")  # as on rented servers, whose addresses are public
+        assert "ssh://" in reader.type("swarm cluster ls")
+        reader.type(f"HOME={home}")
+        reader.follow(PAGE["Deploy"])
+        yield reader
+
+
+@contextmanager
+def deployed_on_installed(lab, home):
+    """Like `deployed`, on hosts that have the agent. Their cluster is formed without `make up`."""
+    make_up, *preparation = PAGE["On this machine"]
+    assert make_up.command == "make up"
+    with routers(cluster(lab), lab), deployed(home, preparation) as reader:
+        yield reader
 
 
 @contextmanager

@@ -49,7 +49,7 @@ exec dockerd --data-root {home}/data --exec-root {home}/exec --pidfile {home}/pi
 """
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def real_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Start a second dockerd in swarm mode, in its own namespaces, and yield its socket."""
     if not all(shutil.which(program) for program in ("dockerd", "docker", "unshare", "ip")):

@@ -139,11 +139,13 @@ def decide(wanted: Mapping[str, str], present: Mapping[str, Machine], *, new_net
 # --- changes ----------------------------------------------------------------------------------------------------------
 
 
-def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
+def ensure(home: Home, count: int, subnet: str, image: str, snapshot: str = "") -> Plan:
     """Bring up `count` hosts and wait until systemd and sshd are ready on each. Returns the executed plan.
 
     An existing lab of the same checkout is reused. Running hosts keep running, and stopped hosts start with their
     disks. Hosts with another image or other settings are recreated.
+
+    New hosts start from `snapshot` if it is given. That is an image of a host of `image` on which more is installed.
     """
     with home.locked():
         _forget_dead_checkouts(home)
@@ -160,7 +162,7 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
         cuts = frozenset(cut for cut in known.cuts if set(cut) <= set(hosts))
         home.save(State(str(network), image, hosts, cuts, known.store))
         with ThreadPoolExecutor(4) as pool:
-            list(pool.map(lambda name: _create(home, name, network, image, key), todo.create))
+            list(pool.map(lambda name: _create(home, name, network, image, key, snapshot), todo.create))
             list(pool.map(lambda name: _resume(home, name), todo.start))
             list(pool.map(lambda item: _wait_ready(home, *item), hosts.items()))
         refresh_sockets(home)
@@ -170,8 +172,11 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
         return todo
 
 
-def renew(home: Home, names: Sequence[str]) -> None:
-    """Create these hosts with empty disks and new host keys. An existing one is lost; all others stay as they are."""
+def renew(home: Home, names: Sequence[str], snapshot: str = "") -> None:
+    """Create these hosts with new disks and host keys. An existing one is lost; all others stay as they are.
+
+    The disks are empty, or those of `snapshot`, as in `ensure`.
+    """
     with home.locked():
         state, key, present = home.load(), _ensure_key(home), machines(home)
         for name in present.keys() & set(names):
@@ -179,7 +184,7 @@ def renew(home: Home, names: Sequence[str]) -> None:
         new = {name: host_address(state.network, name) for name in names}
         home.update(hosts=state.hosts | new)
         with ThreadPoolExecutor(4) as pool:
-            list(pool.map(lambda name: _create(home, name, state.network, state.image, key), new))
+            list(pool.map(lambda name: _create(home, name, state.network, state.image, key, snapshot), new))
             list(pool.map(lambda item: _wait_ready(home, *item), new.items()))
         refresh_sockets(home)
         lines = home.known_hosts.read_text().splitlines(keepends=True)
@@ -203,8 +208,8 @@ def remove_all(home: Home) -> bool:
     """Remove every container, volume and network of this lab. Returns whether anything was removed."""
     with home.locked():
         names = sorted(machines(home))
-        for name in names:
-            _remove(home, name)
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda name: _remove(home, name), names))
         label = f"label=swarmlab.id={home.identity}"
         networks = docker("network", "ls", "--quiet", "--filter", label).split()
         volumes = docker("volume", "ls", "--quiet", "--filter", label).split()
@@ -355,10 +360,11 @@ def labels_of(home: Home, name: str = "") -> list[str]:
     return [*labels, "--label", f"swarmlab.name={name}"] if name else labels
 
 
-def _create(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str, key: str) -> None:
-    arguments = _arguments(home, name, subnet, image, key)
+def _create(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str, key: str, snapshot: str = "") -> None:
+    arguments = _arguments(home, name, subnet, snapshot or image, key)
+    config = fingerprint(_arguments(home, name, subnet, image, key))  # `ensure` keeps a host that has a snapshot's disk
     docker("volume", "create", *labels_of(home), volume_name(home.identity, name))
-    labels = [*labels_of(home, name), "--label", f"swarmlab.config={fingerprint(arguments)}"]
+    labels = [*labels_of(home, name), "--label", f"swarmlab.config={config}"]
     docker("run", "--detach", "--name", container_name(home.identity, name), *labels, *arguments)
 
 

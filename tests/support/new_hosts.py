@@ -1,0 +1,115 @@
+"""The fixture `lab`: each test file gets new hosts, and they are removed afterwards. So no file has to clean up.
+
+By default three hosts start from the snapshot. The arguments of the file's marker are those of `new_lab`:
+
+    pytestmark = pytest.mark.lab(installed=False)       # empty hosts, for a test of the installation
+
+LAB_ENGINE chooses the engine for files that name none, and LAB_STORE the image store. With KEEP=1 the hosts stay.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Iterator
+
+import jinja2
+import pytest
+from ansible_collections.swarm.lab.plugins.module_utils import engine as machine_engine
+from ansible_collections.swarm.lab.plugins.module_utils import hosts, image
+from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE, NEWEST
+from ansible_collections.swarm.lab.plugins.module_utils.state import Home
+
+from tests.support import registry, snapshot
+from tests.support.labkit import ROOT, Lab, run
+
+ROLE = ROOT / "roles" / "lab"
+
+
+@pytest.fixture(scope="module")
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    """New hosts for the tests of one file."""
+    marker = request.node.get_closest_marker("lab")
+    with new_lab(**(marker.kwargs if marker else {})) as lab:
+        yield lab
+
+
+@contextlib.contextmanager
+def new_lab(
+    count: int = 3, *, managers: int = 1, installed: bool = True, engine: str = "", store: str = ""
+) -> Iterator[Lab]:
+    """Yield new hosts that are in no cluster. `managers` of them are in the inventory's group of managers.
+
+    With `installed`, they run the engine and the agent of this checkout, and have the tiny images.
+    """
+    home = Home(ROOT)
+    engine = engine or os.environ.get("LAB_ENGINE") or NEWEST
+    has_containerd_store = engine in (NEWEST, BARE)
+    store = (os.environ.get("LAB_STORE") or store or "containerd") if has_containerd_store else "classic"
+    try:
+        with _building(home, engine):
+            base = _host_image(home, engine)
+            tag = snapshot.tag_of(ROOT, base, store) if installed else ""
+            if tag and not snapshot.exists(tag):
+                snapshot.take(_create(home, 1, 1, base, store), tag)
+        yield _create(home, count, managers, base, store, tag)
+    finally:
+        if not os.environ.get("KEEP") and machine_engine.answers():
+            _remove(home)
+
+
+def renew_hosts(lab: Lab, *names: str) -> Lab:
+    """Replace these hosts with new ones from the snapshot, or add them. The inventory stays as it is."""
+    state = lab.home.load()
+    hosts.renew(lab.home, names, snapshot.tag_of(ROOT, state.image, state.store))
+    return Lab()
+
+
+@contextlib.contextmanager
+def _building(home: Home, engine: str) -> Iterator[None]:
+    """Let one process at a time build the images for an engine."""
+    home.cache.mkdir(parents=True, exist_ok=True)
+    with (home.cache / f"{engine}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _host_image(home: Home, engine: str) -> str:
+    """Return the tag of the image of empty hosts. If necessary, the role installs programs and builds the image."""
+    recipe = image.recipe_of({"source": ROLE / "files" / "host-image", "engine": engine, "mirrors": []})
+    if not (machine_engine.answers() and image.present(recipe)):
+        role = ("-m", "ansible.builtin.include_role", "-a", "name=lab tasks_from=container_image")
+        run([str(ROOT / ".venv/bin/ansible"), "localhost", *role, "-e", f"lab_engine={engine}"], cwd=ROOT, timeout=1800)
+    return recipe.tag
+
+
+def _create(home: Home, count: int, managers: int, base: str, store: str, tag: str = "") -> Lab:
+    _remove(home)
+    hosts.ensure(home, count, "", base, tag)
+    if tag:
+        home.update(store=store)
+    else:
+        hosts.use_store(home, store)
+    _write_inventory(home, managers)
+    return Lab()
+
+
+def _remove(home: Home) -> None:
+    hosts.remove_all(home)
+    home.forget(keep="engine.")
+
+
+def _write_inventory(home: Home, managers: int) -> None:
+    """Fill the role's template without Ansible, whose start takes longer than that of the hosts."""
+    jinja = jinja2.Environment(trim_blocks=True, undefined=jinja2.StrictUndefined)
+    jinja.filters["bool"] = bool
+    text = jinja.from_string((ROLE / "templates" / "inventory.yml.j2").read_text()).render(
+        lab_directory=home.directory,
+        lab_driver="container",
+        lab_managers=managers,
+        lab_members=home.load().hosts,
+        lab_registry=registry.ADDRESS,
+        lab_router=False,
+    )
+    home.inventory.write_text(text)

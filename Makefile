@@ -19,10 +19,10 @@ UV     := 0.13.15
 INVENTORY = inventories/lab$(if $(LAB_NAME),-$(LAB_NAME)).yml
 PYTEST := $(BIN)/pytest -q
 # Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.
-IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
+BY_FILE := --dist loadfile --no-loadscope-reorder
+IN_LABS := $(PYTEST) -n 4 $(BY_FILE)
 # Overloaded hosts can lose requests, so the tests that count them under load run alone.
 LOAD   := tests/lab/test_rolling_load.py
-STORY  := tests/lab/test_story.py
 # Without root, a step that needs it is left out. The summary then lists the tests that were skipped.
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs root:')
 
@@ -66,34 +66,33 @@ clean: down ## like `down`, and also remove the tests' hosts, the caches and the
 ##@ Tests, from quick to slow (tests/suites.py assigns each test to one)
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
-test test-share test-change: export LAB_NAME = test
+test test-share test-deep test-change: export LAB_NAME = test
 # The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
-test test-share test-change: export GOGC = 400
-check test test-share test-change: export PYTHONPATH = $(CURDIR)/tests/startup
+test test-share test-deep test-change: export GOGC = 400
+check test test-share test-deep test-change: export PYTHONPATH = $(CURDIR)/tests/startup
 
 check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the unit tests that need no engine
 	@$(BIN)/python -m tests.summary --suite check -- $(MAKE) lint-python lane-unit
 
-test: $(VENV)/.made ## does the product work? `check`, the manual's site, the simulations, the tutorial under faults, and the main journeys on real hosts
+test: $(VENV)/.made ## does the product work? `check`, the manual's site, the simulations, and the README's main path on real hosts
 	@$(BIN)/python -m tests.summary --suite check --suite test -- $(MAKE) lane-journeys
 
-test-change: $(VENV)/.made ## may this land? The other tests that cover the change (SINCE=COMMIT), and more in rotation
+test-change: $(VENV)/.made ## may this land? The other tests that cover the change (SINCE=COMMIT), the shortest first
 	@$(BIN)/python -m tests.choice $(if $(SINCE),--since $(SINCE))
 
 test-share: $(VENV)/.made ## one share of the other tests: SHARE=1 to 7, or the one that the commit chooses
 	@$(BIN)/python -m tests.shares $(SHARE)
 
-test-deep: $(VENV)/.made ## all shares, one after the other
-	@code=0; for share in $$($(BIN)/python -c 'from tests.shares import NUMBERS; print(*NUMBERS)'); do \
-		$(MAKE) test-share SHARE=$$share || code=1; done; exit $$code
+test-deep: $(VENV)/.made ## all of the other tests
+	@$(BIN)/python -m tests.shares --all
 
 test-release: $(VENV)/.made ## may this be released? All tests, more Pythons and VMs; resumes where it stopped (PART=NAME runs one part)
 	@$(BIN)/python -m tests.release_parts $(if $(PART),--part $(PART))
 
-release-status: $(VENV)/.made ## which parts of `test-release` have passed, and at which commit
+release-status: $(VENV)/.made ## which parts of `test-release` have passed on these files
 	@$(BIN)/python -m tests.release_parts --status
 
-durations: $(VENV)/.made ## update tests/durations.json from the last runs of `test` and the shares, and print the new shares
+durations: $(VENV)/.made ## update tests/durations.json from the last runs of `test` and `test-deep`, and print the new shares
 	$(BIN)/python -m tests.durations
 	@$(BIN)/python -m tests.shares --list
 
@@ -103,19 +102,18 @@ lane-unit: $(VENV)/.made
 lane-hosts:
 	$(AS_ROOT) $(MAKE) hosts
 
-# The tutorial begins with `make up`.
 lane-story:
-	$(PYTEST) $(STORY)
+	$(PYTEST) -n 2 $(BY_FILE) --suite test tests/lab tests/compat
 
-# The simulations run in one process, because `lane-story` needs the other core.
-lane-logic: lane-unit docs
-	$(PYTEST) --suite test tests/sim
+# These tests compute all the time, so they give way to the hosts of `lane-story`.
+lane-logic:
+	nice $(MAKE) lane-unit docs
+	nice $(PYTEST) -n auto $(BY_FILE) --suite test tests/unit tests/sim
 
 # `hosts` comes first, because it installs programs and starts this machine's engine.
 lane-journeys:
 	$(MAKE) -j2 lane-hosts lint-python
 	$(MAKE) -j2 lane-story lane-logic
-	$(IN_LABS) --suite test --ignore $(STORY) tests/unit tests/lab tests/compat tests/operations
 	$(AS_ROOT) tests/lab/lab down
 
 ##@ Parts of the tests
@@ -140,28 +138,20 @@ test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, f
 	tests/pythons
 
 test-lab: $(VENV)/.made ## all tests with real hosts and engines and the real docker CLI, in four labs side by side
-	$(IN_LABS) --ignore $(LOAD) --ignore $(STORY) tests/lab tests/compat
-	$(PYTEST) $(LOAD) $(STORY)
+	$(IN_LABS) --ignore $(LOAD) tests/lab tests/compat
+	$(PYTEST) $(LOAD)
 
 test-operations: $(VENV)/.made ## playbooks for operators and all modules on three real hosts
 	$(PYTEST) tests/operations
-	$(MAKE) test-engine-upgrade
 
-test-engine-upgrade: export LAB_NAME = oldest
 test-engine-upgrade: $(VENV)/.made
-	tests/lab/lab up --engine 20.10
 	$(PYTEST) tests/operations/test_engine_upgrade.py
-	tests/lab/lab down
 
-test-oldest: export LAB_NAME = oldest
+test-oldest: export LAB_ENGINE = 20.10
 test-oldest: $(VENV)/.made ## Debian 12 and its engine: main features, the router, comparison with its Swarm, upgrade to the newest
-	tests/lab/lab up --engine 20.10
-	$(PYTEST) tests/beside tests/compat/test_other_clients.py tests/lab/test_router.py tests/lab/test_acme.py tests/engines
-	tests/lab/lab down
+	$(IN_LABS) tests/beside tests/compat/test_other_clients.py tests/lab/test_router.py tests/lab/test_acme.py tests/engines
 
-test-beside: export LAB_NAME = oldest
 test-beside: $(VENV)/.made ## part of test-oldest: every command of the docker CLI, here and on a real Docker Swarm of the same hosts
-	tests/lab/lab up --engine 20.10
 	$(PYTEST) tests/beside
 
 sanity: $(VENV)/.made ## ansible-test's sanity and unit tests of the collection

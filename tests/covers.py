@@ -1,4 +1,4 @@
-"""Says which deep test files cover which sources, so that CI can run those first that cover a change.
+"""Says which deep test files cover which sources, so that CI can run those that cover a change.
 
 Each row has patterns of sources, and patterns of the test files' names without `test_` and `.py`. A source is covered
 by all rows that match it. A test file also covers itself, and the helpers that it imports from `tests/`.
@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import PurePath
 
-from tests.durations import ROOT
+from tests.support.checked_out import ROOT
 
 FOLDERS = {
     "A/": "agent/swarm_agent/",
@@ -38,7 +38,7 @@ ROWS = (
     ("A/*encryption* A/*wireguard*", "encrypted_*"),
     ("A/node/checks/* A/paths/* A/*/faults.py A/model/host/checks.py A/manager/dispatcher/clocks.py", "quiet_failures"),
     ("A/dns/* A/resolvers.py", "dns"),
-    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_page page_gateway page_build page_states"),
+    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_* page_gateway page_build page_states"),
     ("A/gossip/* A/management/* A/manager/dispatcher/*", "failures hostile_member moving growth"),
     ("A/identity/* A/pki/* A/manager/root_rotation.py", "pki moving repairs"),
     ("A/images/* A/transfers/* A/manager/image* A/worker/pull*", "images image_transfer spares disk_upkeep"),
@@ -53,14 +53,14 @@ ROWS = (
     ("A/*floating* U/router_address.py U/router_vrrp.py", "floating_address failover"),
     ("A/*volume*", "volumes volume_hosts rounds"),
     ("A/worker/*", "worker_engine task_files task_mounts engines"),
-    ("A/*folder* A/worker/merg* A/worker/content* P/*folder* U/deployment/merges.py", "*_folders mediawiki"),
+    ("A/*folder* A/worker/merg* A/worker/content* P/*folder* U/deployment/merges.py", "*_folders"),
     # The collection, the playbooks and the command
     ("P/*", "sanity"),
     ("P/modules/* U/service* U/declare.py U/blob* P/plugin_utils/community_docker.py", "modules community_docker"),
     ("P/plugin_utils/compose/*", "compose_reference beside_compose"),
     (
         "U/deployment/* U/stack* S/project/deploy.py",
-        "deploy deploy_outcomes kept_folders upgrade_project upgrade_folders",
+        "deploy deploy_outcomes kept_folders upgrade_folders",
     ),
     ("*restor* A/*/state* A/*offsite* U/recovery*", "lost_cluster"),
     ("*upload* P/plugin_utils/builder* U/deployment/build_host.py S/project/building.py", "builders"),
@@ -88,17 +88,17 @@ ROWS = (
     ("*netcheck* U/netprobe.py", "netcheck"),
     ("collections/package.py agent/package.py pyproject.toml", "first_hour one_command laptops"),
     # The examples and the lab
-    ("examples/notes/*", "example start"),
-    ("docs/start/* S/hosts/joining.py", "start"),
-    ("examples/notes-ha/* docs/how-to/database-failover.md", "failover failover_operations"),
-    ("collections/swarm/lab/* roles/lab/*", "lab"),
-    ("tests/beside/*", "cli_beside_swarm hosts_afterwards"),
+    ("examples/notes/*", "beside_compose story"),
+    ("docs/start/tutorial.md Makefile A/raft/* A/manager/orchestrator/* A/*volume*", "story"),
+    ("examples/notes-ha/* docs/how-to/database-failover.md", "failover"),
+    ("collections/swarm/lab/* roles/lab/*", "lab snapshot keyring"),
+    ("tests/beside/*", "cli_beside_swarm"),
 )
 
 
 def name_of(file: str) -> str:
     """A deep file's name in the rows."""
-    return PurePath(file.partition("[")[0]).stem.removeprefix("test_")
+    return PurePath(file).stem.removeprefix("test_")
 
 
 def expanded(pattern: str) -> str:
@@ -125,7 +125,5 @@ def covering(path: str, files: Collection[str]) -> set[str]:
     return {
         file
         for file in files
-        if any(fnmatchcase(name_of(file), name) for name in names)
-        or path == (own_path := file.partition("[")[0])
-        or path in _helpers(own_path)
+        if path == file or path in _helpers(file) or any(fnmatchcase(name_of(file), name) for name in names)
     }

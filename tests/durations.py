@@ -1,58 +1,40 @@
-"""The recorded seconds of each test file, by suite. They set the order of the files and the shares.
+"""The recorded seconds of the test files. They only set the order of the files, the shares, and what fits into CI.
 
-`python -m tests.durations` updates durations.json from the last runs of `make test` and of each share.
+`python -m tests.durations` updates durations.json from the last runs of `make test` and of the deep files.
 """
 
 from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable
-from pathlib import Path
+from collections.abc import Collection
 
 from tests.suites import suite_of
 from tests.summary import RESULTS, Phase, read
+from tests.support.checked_out import ROOT
 
-ROOT = Path(__file__).resolve().parents[1]
 FILE = ROOT / "tests" / "durations.json"
 DEFAULT = 90  # seconds for a file without a record
-UPGRADES = "tests/operations/test_upgrade_from_release.py"
-"""Each of its starts has its own cluster and counts as a file, with the name `FILE[START]`."""
-
-Durations = dict[str, dict[str, int]]
 
 
-def recorded() -> Durations:
+def recorded() -> dict[str, int]:
     return json.loads(FILE.read_text())
 
 
-def _name(phase: Phase) -> str:
-    _, bracket, start = phase.test.partition("[")
-    return phase.file + bracket + start if phase.file == UPGRADES else phase.file
-
-
-def updated(durations: Durations, phases: Iterable[Phase]) -> Durations:
+def updated(durations: dict[str, int], phases: Collection[Phase]) -> dict[str, int]:
     """Add the results of one run. A file with a failure keeps its record, because it may have ended early."""
-    seconds, failed = Counter(), set()
+    seconds: Counter[str] = Counter()
     for phase in phases:
-        key = suite_of(phase.test), _name(phase)
-        seconds[key] += phase.seconds
-        if phase.outcome == "failed":
-            failed.add(key)
-    return {
-        suite: files | {key[1]: round(seconds[key]) for key in seconds.keys() - failed if key[0] == suite}
-        for suite, files in durations.items()
-    }
+        seconds[phase.file] += phase.seconds
+    failed = {phase.file for phase in phases if phase.outcome == "failed"}
+    return durations | {file: round(seconds[file]) for file in seconds.keys() - failed}
 
 
 def main() -> None:
     durations = recorded()
     for results in sorted(RESULTS.glob("*.jsonl"), key=lambda file: file.stat().st_mtime):
         durations = updated(durations, read(results))
-    kept = {
-        suite: {it: files[it] for it in files if (ROOT / it.partition("[")[0]).exists()}
-        for suite, files in durations.items()
-    }
+    kept = {file: it for file, it in durations.items() if (ROOT / file).exists() and suite_of(file) != "check"}
     FILE.write_text(json.dumps(kept, indent=1, sort_keys=True) + "\n")
 
 

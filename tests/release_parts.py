@@ -1,55 +1,73 @@
-"""Runs the parts of `make test-release` one at a time, and skips those that have passed on this code."""
+"""Runs the parts of `make test-release` one at a time, and skips those that have passed on this code.
+
+A result belongs to the files of the product and the tests, not to a commit. Of the manual, only the code blocks count,
+because tests type and compare them.
+"""
 
 from __future__ import annotations
 
 import argparse
+import hashlib
 import json
+import re
 import subprocess
 import sys
-import zlib
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from tests.shares import NUMBERS
 from tests.summary import RESULTS
-from tests.support.checked_out import git
+from tests.support.checked_out import ROOT, files_digest, git
 
-PARTS = {
-    "test": ["test"],
-    **{f"share-{number}": ["test-share", f"SHARE={number}"] for number in NUMBERS},
-    **{target: [target] for target in ("test-pythons", "test-oldest", "test-kernel", "test-arm", "molecule")},
-}
+PARTS = {it: [it] for it in ("test", "test-deep", "test-pythons", "test-oldest", "test-kernel", "test-arm", "molecule")}
 """Each part with its arguments for make."""
+SHARES = {f"share-{number}": ["test-share", f"SHARE={number}"] for number in NUMBERS}
+"""These can take the place of test-deep, for example on several days."""
+PROSE = ("*.md", "docs/images", "mkdocs.yml", ".github", "tests/durations.json")
+"""The files that cannot change a result."""
+CODE_BLOCK = re.compile(r"```.*?```", re.DOTALL)
 
 
-def version() -> str:
-    """The commit, and a checksum of the changes that are not committed."""
-    changes = git("diff", "HEAD")
-    return git("rev-parse", "--short=8", "HEAD") + (f"+{zlib.crc32(changes.encode()):08x}" if changes else "")
+def version(root: Path = ROOT) -> str:
+    """A hash of the files that the tests depend on, committed or not."""
+    digest = hashlib.sha256(files_digest(".", *(f":!{it}" for it in PROSE), root=root).encode())
+    for name in sorted(git("ls-files", "--cached", "--others", "--exclude-standard", "*.md", root=root).splitlines()):
+        if (root / name).exists():
+            digest.update("".join(CODE_BLOCK.findall((root / name).read_text())).encode())
+    return digest.hexdigest()[:12]
 
 
-def resume(parts: Iterable[str], now: str, file: Path, passes: Callable[[str], bool]) -> dict[str, str]:
-    """Run the parts that have not passed at `now`. Return the version at which each part last passed."""
+def resume(
+    parts: Iterable[str], current: Callable[[], str], file: Path, passes: Callable[[str], bool]
+) -> dict[str, str]:
+    """Run the parts that have not passed at the `current` version. Return the version at which each last passed.
+
+    A part does not count if the files changed while it ran.
+    """
     passed = json.loads(file.read_text()) if file.exists() else {}
     for part in parts:
-        if passed.get(part) != now and passes(part):
-            passed[part] = now
+        tested = current()
+        if passed.get(part) != tested and passes(part) and current() == tested:
+            passed[part] = tested
+            if all(passed.get(share) == tested for share in SHARES):
+                passed["test-deep"] = tested
             file.write_text(json.dumps(passed))
     return passed
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--part", choices=PARTS, help="run only this part")
+    parser.add_argument("--part", choices=PARTS | SHARES, help="run only this part")
     parser.add_argument("--status", action="store_true", help="run nothing")
-    arguments, now = parser.parse_args(), version()
+    arguments, targets = parser.parse_args(), PARTS | SHARES
     parts = [] if arguments.status else [arguments.part] if arguments.part else list(PARTS)
     RESULTS.mkdir(parents=True, exist_ok=True)
-    passed = resume(parts, now, RESULTS / "release.json", lambda part: not subprocess.call(["make", *PARTS[part]]))
-    print(f"Parts of the release tests at {now}:")
+    passed = resume(parts, version, RESULTS / "release.json", lambda it: not subprocess.call(["make", *targets[it]]))
+    now = version()
+    print(f"Parts of the release tests for the files with the hash {now}:")
     for part in PARTS:
-        earlier = f"open, last passed at {passed[part]}" if part in passed else "open"
-        print(f"  {part:14}{f'passed at {now}' if passed.get(part) == now else earlier}")
+        earlier = f"open, last passed for {passed[part]}" if part in passed else "open"
+        print(f"  {part:14}{'passed' if passed.get(part) == now else earlier}")
     return int(any(passed.get(part) != now for part in parts))
 
 

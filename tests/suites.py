@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 SUITES = {
     "check": "make check",  # Did I break the logic?
     "test": "make test",  # Does the product work?
-    "deep": "make test-deep",  # May this land? shares.py divides it.
+    "deep": "make test-deep",  # Does all the rest work?
 }
 """The suites from quick to slow, each with the command that runs it."""
 
@@ -45,14 +45,10 @@ ROWS = (
     ("tests/unit/network/test_plan_properties.py", "test"),
     ("tests/unit/*", "check"),
     ("tests/sim/*", "test"),
-    # The main journeys.
-    ("tests/lab/test_story.py", "test"),  # `swarm deploy` over ssh, HTTPS, a move, a restore, a lost host or leader
+    # The README's main path.
+    ("tests/lab/test_start.py", "test"),  # the first site, three hosts, and the loss of a host
     ("tests/compat/test_tutorial.py", "test"),  # the docker CLI
     ("tests/lab/test_encrypted_traffic.py", "test"),  # no clear text between hosts
-    ("tests/lab/test_acme.py", "test"),
-    ("tests/lab/test_backups.py::test_a_busy_database_is_recovered_from_s3_after_its_host_is_lost", "test"),
-    ("tests/compat/test_beyond.py::test_a_waiting_task_is_explained_node_by_node", "test"),
-    ("tests/lab/test_web_routes_and_volumes.py", "test"),  # the web page says why
     ("*", "deep"),
 )
 
@@ -60,5 +56,5 @@ ROWS = (
 def suite_of(test: str, fixtures: Collection[str] = ()) -> str:
     """Return the suite of a test, from its id or its file's path in the checkout, and the names of its fixtures."""
     path = test.partition("::")[0]
-    suite = next(suite for pattern, suite in ROWS if pattern == test or fnmatchcase(path, pattern))
+    suite = next(suite for pattern, suite in ROWS if fnmatchcase(path, pattern))
     return "test" if suite == "check" and not ENGINE_FIXTURES.isdisjoint(fixtures) else suite

@@ -42,7 +42,7 @@ class Phase:
 
 
 def summary(phases: Collection[Phase], suites: Collection[str], code: int, seconds: float) -> Iterator[str]:
-    """Yield the lines of the summary. `code` is the exit code of the command that ran `suites`."""
+    """Yield the lines of the summary. `code` is the command's exit code, and `suites` are those that it ran whole."""
     tests = {phase.test: phase for phase in sorted(phases, key=lambda phase: OUTCOMES.index(phase.outcome))}
     counts = Counter(phase.outcome for phase in tests.values())
     yield f"Summary after {seconds / 60:.1f} minutes"
@@ -62,8 +62,6 @@ def _section(title: str, lines: Iterable[str]) -> list[str]:
 
 def _left_out(suites: Collection[str]) -> Iterator[str]:
     yield from (command for name, command in SUITES.items() if name not in suites)
-    if "deep" in suites:
-        yield "the other deep files"
     yield "make test-release"
 
 

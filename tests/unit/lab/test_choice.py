@@ -1,20 +1,13 @@
-"""CI runs the deep files that cover a change, within its time, and reaches all others in turn."""
+"""CI runs the deep files that cover a change, within its time."""
 
 from fnmatch import fnmatchcase
 
-from tests import durations
-from tests.choice import MINUTES, choose, rotated
+from tests.choice import choose
 from tests.covers import ROWS, covering, expanded, name_of
-from tests.shares import deep_files, time_of
+from tests.shares import LABS, deep_files
 from tests.support.checked_out import git
 
 FILES = deep_files()
-SECONDS = durations.recorded()["deep"]
-BUDGET = MINUTES * 60
-
-
-def chosen(*paths, turn=0):
-    return choose({path: covering(path, FILES) for path in paths}, rotated(FILES, turn), SECONDS, BUDGET)
 
 
 def test_each_deep_file_has_a_row_and_each_pattern_matches():
@@ -27,21 +20,13 @@ def test_each_deep_file_has_a_row_and_each_pattern_matches():
     assert [it for it in sources if not any(fnmatchcase(path, it) for path in paths)] == []
 
 
-def test_a_small_change_gets_all_its_files_and_the_rest_of_the_time_rotates():
-    choice = chosen("agent/swarm_agent/dns/zones.py", "tests/support/knot.py", "tests/lab/test_pki.py", "README.md")
-    assert {"dns", "acme_dns", "pki"} == set(map(name_of, choice.covering)) and not choice.left_out
-    assert 0.95 * BUDGET < time_of(choice.covering + choice.rotating, SECONDS) <= BUDGET
+def test_a_source_a_helper_and_a_test_file_are_covered_and_a_page_is_not():
+    paths = ["agent/swarm_agent/dns/zones.py", "tests/support/knot.py", "tests/lab/test_pki.py", "README.md"]
+    found = [set(map(name_of, covering(path, FILES))) for path in paths]
+    assert found == [{"dns"}, {"acme", "acme_dns"}, {"pki"}, set()]
 
 
-def test_a_large_change_stays_within_the_time_and_names_what_it_leaves_out():
-    choice = chosen(*git("ls-files", "--full-name", ":/agent").splitlines())
-    assert choice.rotating and choice.left_out and time_of(choice.covering + choice.rotating, SECONDS) <= BUDGET
-
-
-def test_each_changed_source_gets_a_file_before_one_gets_a_second():
-    covers = {"a.py": {"a1", "a2", "a3"}, "b.py": {"b1"}}
-    assert choose(covers, [], {"a1": 400, "a2": 400, "a3": 400, "b1": 600}, 350).covering == ["a1", "b1"]
-
-
-def test_the_rotation_reaches_every_file():
-    assert {file for turn in range(len(FILES)) for file in chosen(turn=turn).rotating[:1]} == set(FILES)
+def test_the_shortest_files_run_until_the_time_is_used():
+    seconds = {"long": 500, "short": 100, "middle": 300, "unrelated": 1}
+    assert choose(["long", "short", "middle"], seconds, 899 / LABS) == ["short", "middle"]
+    assert choose(["long", "short", "middle"], seconds, 900 / LABS) == ["short", "middle", "long"]

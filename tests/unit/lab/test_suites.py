@@ -32,13 +32,8 @@ def test_an_engine_moves_a_test_to_a_slower_suite():
     assert suite_of("tests/unit/api/test_new.py", fixtures=["tmp_path", "real_door"]) == "test"
 
 
-def test_every_row_matches_a_file_or_a_test():
-    for pattern, suite in ROWS:
-        path, _, name = pattern.partition("::")
-        assert any(ROOT.glob(path)), pattern
-        if name:
-            assert f"def {name}(" in (ROOT / path).read_text(), pattern
-            assert (suite_of(pattern), suite_of(path)) == (suite, "deep")
+def test_every_row_matches_a_file():
+    assert [pattern for pattern, _suite in ROWS if not any(ROOT.glob(pattern))] == []
 
 
 def test_the_summary_counts_a_test_once_with_its_worst_phase():

@@ -20,8 +20,10 @@ from tests.suites import suite_of
 from tests.support.checked_out import ROOT, commit_number
 
 NUMBERS = (1, 2, 3, 4, 5, 6, 7)
-LABS = 4
-"""The files that run side by side. A file waits for half of its time, so four keep two cores busy."""
+LABS = 5
+"""The most files that run side by side. admission.py lets only as many begin as the cores have time for."""
+USUAL_LABS = 3
+"""How many those are on average, with two cores."""
 
 COUNTING = (
     "tests/lab/test_rolling_load.py",
@@ -37,13 +39,9 @@ def deep_files() -> list[str]:
     return sorted(file for file in files if suite_of(file) == "deep")
 
 
-def _labs(file: str) -> int:
-    return COUNTING_LABS if file in COUNTING else LABS
-
-
 def cost(files: Collection[str], seconds: Mapping[str, int]) -> float:
     """The seconds that these files add to a run."""
-    return sum(seconds.get(file, durations.DEFAULT) / _labs(file) for file in files)
+    return sum(seconds.get(it, durations.DEFAULT) / (COUNTING_LABS if it in COUNTING else USUAL_LABS) for it in files)
 
 
 def divide(files: Collection[str], seconds: Mapping[str, int]) -> dict[int, list[str]]:
@@ -57,9 +55,10 @@ def divide(files: Collection[str], seconds: Mapping[str, int]) -> dict[int, list
 def commands(files: Collection[str]) -> Iterator[list[str]]:
     # All hosts together get the processor time of one process, so the tests' processes must give way to them.
     pytest = ["nice", "-n", "5", sys.executable, "-m", "pytest", "-q", "--dist", "loadfile", "--no-loadscope-reorder"]
-    for labs in (LABS, COUNTING_LABS):
-        if chosen := [file for file in files if _labs(file) == labs]:
-            yield [*pytest, "-n", str(labs), *chosen]
+    if usual := [file for file in files if file not in COUNTING]:
+        yield [*pytest, "-n", str(LABS), "--as-cores-allow", *usual]
+    if counting := [file for file in files if file in COUNTING]:
+        yield [*pytest, "-n", str(COUNTING_LABS), *counting]
     yield ["tests/lab/lab", "down"]
 
 

@@ -19,9 +19,11 @@ from pathlib import Path
 
 import pexpect
 from ansible_collections.swarm.cluster.plugins.module_utils.stopwatch import Stopwatch
+from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE
 
-from tests.support.labkit import Lab, bare_lab
+from tests.support.labkit import Lab
 from tests.support.laptop import Laptop
+from tests.support.new_hosts import new_lab
 
 CACHES = ("cold", "warm")
 SHORT = 1.0  # seconds; shorter steps share a row
@@ -69,7 +71,7 @@ def main() -> None:
         laptop.create()
         laptop.install_wheel()
         for cache in caches:  # the first run fills the cache
-            with bare_lab() as lab:
+            with new_lab(engine=BARE, installed=False) as lab:
                 runs[cache] = steps_of_init(laptop, lab, cache)
     print(f"\nThe first `swarm init` of three bare hosts, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}\n")
     print(table(runs))

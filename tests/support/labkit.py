@@ -80,6 +80,7 @@ def run(
         input=stdin,
         capture_output=True,
         text=True,
+        errors="replace",
         timeout=timeout,
         env=environment(),
         cwd=cwd,

@@ -99,7 +99,7 @@ class Laptop:
 
     def terminal(self, line: str) -> pexpect.spawn:
         """Start a command in a terminal."""
-        program, *words = self._as_user(f"exec {line}")
+        program, *words = self._as_user(f"exec env --default-signal=INT {line}")  # a run in the background ignores it
         terminal = pexpect.spawn(program, words, env=self.variables, cwd=self.cwd, encoding="utf-8", timeout=PATIENCE)
         terminal.logfile_read = sys.stdout
         return terminal

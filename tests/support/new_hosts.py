@@ -5,6 +5,7 @@ By default three hosts start from the snapshot. The arguments of the file's mark
     pytestmark = pytest.mark.lab(installed=False)       # empty hosts, for a test of the installation
 
 LAB_ENGINE chooses the engine for files that name none, and LAB_STORE the image store. With KEEP=1 the hosts stay.
+After a failure, their logs are in tests/output/.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import contextlib
 import fcntl
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import jinja2
 import pytest
@@ -25,14 +27,24 @@ from tests.support import registry, snapshot
 from tests.support.labkit import ROOT, Lab, run
 
 ROLE = ROOT / "roles" / "lab"
+LOGS = ROOT / "tests" / "output"
+EVIDENCE = """
+journalctl --no-pager --output short-precise; docker ps --all
+for container in $(docker ps --all --format '{{.Names}}'); do
+    echo "--- $container"; docker logs --timestamps --tail 500 $container 2>&1
+done
+"""
 
 
 @pytest.fixture(scope="module")
 def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """New hosts for the tests of one file."""
     marker = request.node.get_closest_marker("lab")
+    failures_before = request.session.testsfailed
     with new_lab(**(marker.kwargs if marker else {})) as lab:
         yield lab
+        if request.session.testsfailed > failures_before:
+            save_logs(Lab(), LOGS / request.path.stem)
 
 
 @contextlib.contextmanager
@@ -64,6 +76,15 @@ def renew_hosts(lab: Lab, *names: str) -> Lab:
     state = lab.home.load()
     hosts.renew(lab.home, names, snapshot.tag_of(ROOT, state.image, state.store))
     return Lab()
+
+
+def save_logs(lab: Lab, folder: Path) -> None:
+    """Save each running host's journal and the logs of its containers."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for host in lab:
+        if host.state == "running":
+            logs = host.exec("timeout", "30", "sh", "-c", EVIDENCE, check=False)
+            (folder / f"{host.name}.log").write_text(logs.out)
 
 
 @contextlib.contextmanager

@@ -4,7 +4,7 @@ from fnmatch import fnmatchcase
 
 from tests.choice import choose
 from tests.covers import ROWS, covering, expanded, name_of
-from tests.shares import LABS, deep_files
+from tests.shares import USUAL_LABS, deep_files
 from tests.support.checked_out import git
 
 FILES = deep_files()
@@ -28,5 +28,5 @@ def test_a_source_a_helper_and_a_test_file_are_covered_and_a_page_is_not():
 
 def test_the_shortest_files_run_until_the_time_is_used():
     seconds = {"long": 500, "short": 100, "middle": 300, "unrelated": 1}
-    assert choose(["long", "short", "middle"], seconds, 899 / LABS) == ["short", "middle"]
-    assert choose(["long", "short", "middle"], seconds, 900 / LABS) == ["short", "middle", "long"]
+    assert choose(["long", "short", "middle"], seconds, 899 / USUAL_LABS) == ["short", "middle"]
+    assert choose(["long", "short", "middle"], seconds, 900 / USUAL_LABS) == ["short", "middle", "long"]

@@ -48,7 +48,7 @@ _READY_SECONDS = 240
 # All hosts share one limit on inotify instances, 128 by default. A host with an engine uses about 10.
 _WATCHERS = Path("/proc/sys/fs/inotify/max_user_instances")
 _WATCHERS_PER_HOST = 16
-_TEST_HOSTS = 14  # in the four labs of `make test-deep`
+_TEST_HOSTS = 17  # in the five labs of `make test-deep`
 # Each host has this many hosts in /etc/hosts, so that it can also resolve hosts that are added later.
 _NAMED_HOSTS = 9
 _TUN = Path("/dev/net/tun")  # for wireguard-go

@@ -20,8 +20,6 @@ def pytest_runtest_setup(item: pytest.Function) -> None:
         return
     names = [name for name in vars(item.module) if name.startswith("test_")]
     earlier, steps = names[: names.index(item.originalname)], _steps(item)
-    if not earlier:
-        steps.clear()  # a fixture with parameters tells the story once for each
     for name in earlier:
         if name not in steps:
             pytest.fail(f"this test is a step of a story, and needs the step {name}: run the whole file", pytrace=False)

@@ -1,4 +1,4 @@
-# The tests of .ci/run on GitHub's machines, with all shares side by side.
+# `make test` and the whole suite `deep` on GitHub's machines, with the shares side by side.
 name: Tests
 
 on:

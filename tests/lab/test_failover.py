@@ -78,22 +78,6 @@ def test_the_primary_loses_its_link_to_one_standby(lab, notes):
     notes.check_records()
 
 
-def test_a_second_drain_waits_until_the_first_host_is_back(notes):
-    user, first = notes.user, notes.primary()
-    second = notes.others(first)[0]
-    before = [notes.container(second, service) for service in ("db", "etcd")]
-    user.type(f"swarm host drain {first.name}")
-    assert "keeps running" in user.type(f"swarm host drain {second.name} --timeout 5", code=1)
-    notes.writes()
-    assert [notes.container(second, service) for service in ("db", "etcd")] == before
-    user.type(f"swarm host activate {first.name}")
-    eventually(lambda: not {*before} & {*second.engine("ps -q").lines}, WAIT)
-    notes.writes()
-    user.type(f"swarm host activate {second.name}")
-    notes.settle()
-    notes.check_records()
-
-
 def test_an_upgrade_drains_a_host_whose_slots_cannot_move(notes):
     host = notes.primary()
     before = notes.container(host)

@@ -208,4 +208,5 @@ def test_it_works_beside_a_firewall_and_another_keepalived_and_gives_all_back(la
     assert holders(lab, floating(lab).address)
     play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
     assert not holders(lab, floating(lab).address)
-    assert [host.exec("bash", "-c", TRACES, check=False).out for host in lab] == [""] * 3
+    traces = f"{TRACES} /etc/systemd/system/swarm-router.service /run/swarm-router"
+    assert [host.exec("bash", "-c", traces, check=False).out for host in lab] == [""] * 3

@@ -34,7 +34,7 @@ from tests.support.new_hosts import new_lab
 from tests.support.waiting import eventually, until
 
 SWEEPS = int(os.environ.get("SWEEPS", "1"))
-SIZES = (3, 5) if "SWEEPS" in os.environ else (3,)  # tests/sim/test_raft_sim.py has five managers in each run
+SIZES = (3, 5) if "SWEEPS" in os.environ else (3,)  # the simulations of raft also have five managers
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300 + 300 * SWEEPS)]
 

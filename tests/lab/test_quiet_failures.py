@@ -27,7 +27,7 @@ CHOSEN = [name for name in NAMES if name not in COVERED_ELSEWHERE or os.environ.
 def faults(lab, tmp_path_factory):
     with (
         story.deployed_on_installed(lab, tmp_path_factory.mktemp("home")) as reader,
-        story.under_load(lab, reader, random.Random(story.seed()), QuietFaults) as faults,
+        story.under_load(lab, reader, random.Random(story.seed()), QuietFaults, pause=0.4) as faults,
     ):
         yield faults
 

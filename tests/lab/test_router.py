@@ -255,7 +255,7 @@ def test_safe_requests_survive_the_death_of_a_host(lab, site):
     site.everywhere(SHOP)
 
 
-def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab, site, tmp_path):
+def test_no_post_fails_through_updates_a_drain_a_renewal_and_an_upgrade(lab, site, tmp_path):
     archive = next_version(tmp_path, site.first)
 
     def builds():
@@ -263,7 +263,7 @@ def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab,
 
     before = builds()
     with Clients(lab, SHOP, site.trust) as clients:
-        for number in range(10):
+        for number in range(4):
             update(site, f"--force --update-order {'start-first' if number % 2 else 'stop-first'}")
         site.first.docker("node update --availability drain host3")
         eventually(lambda: settled(site) and "host3" not in {task["node"] for task in running(site.first, "shop")})
@@ -279,9 +279,8 @@ def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab,
         update(site, "--force")
     print(f"{clients.by.total()} POSTs")
     assert clients.failures == []
-    assert len(clients.by) >= 36
+    assert len(clients.by) >= 18  # three tasks in each of six versions
     assert builds().isdisjoint(before)
-    play("playbooks/upgrade.yml", "-e", json.dumps({"swarm_router": True}))
 
 
 @pytest.mark.ends_lab

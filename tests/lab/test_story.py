@@ -1,6 +1,6 @@
 """The whole story on three hosts: the commands of the tutorial, then faults while clients write to its application.
 
-    FAULT_MINUTES=30 SEED=7 pytest -s tests/lab/test_story.py -k faults
+    FAULT_MINUTES=30 SEED=7 pytest -s tests/lab/test_story.py
 
 By default each kind of fault happens once. A longer run also overlaps two faults. The seed follows the commit. It
 chooses the order and the victims, but not the cluster's decisions.
@@ -38,6 +38,7 @@ def owner(lab):
 
 @pytest.mark.timeout(1800)
 def test_the_tutorial_works_as_written(lab, reader):
+    assert any("demo.test:443:" in line for _when, line in reader.transcript), "`make up` shows no way to its demo"
     for heading in AFTER_DEPLOY:
         before = owner(lab)
         reader.follow(PAGE[heading])

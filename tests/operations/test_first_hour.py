@@ -1,7 +1,7 @@
 """The first hour of an operator who has only the collection's tarball: no clone, root login or package index.
 
 The hosts already run Docker and containers. They have private addresses, and Ansible reaches them at public ones. The
-test forms a cluster, replaces a manager that failed permanently, and upgrades. No container may be disturbed.
+test forms a cluster and upgrades it. No container may be disturbed.
 """
 
 from __future__ import annotations
@@ -18,16 +18,15 @@ from typing import Any
 import pytest
 from ansible_collections.swarm.lab.plugins.module_utils import hosts
 
-from tests.support.clusterkit import nodes, running
+from tests.support.clusterkit import running
 from tests.support.labkit import ROOT, Host, Lab, run
 from tests.support.upgrading import Load, containers, next_version, python_of
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab(count=4, installed=False), pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab(installed=False), pytest.mark.timeout(1800)]
 
 PUBLIC = "192.88.99"  # programs treat this range as global, but it is unused since RFC 7526
 PASSWORD = "correct horse"
-UNREACHABLE = 4  # Ansible's exit code when some hosts were unreachable and the others succeeded
 
 
 @dataclass
@@ -36,10 +35,9 @@ class Operator:
 
     folder: Path
     lab: Lab
-    managers: list[str]
 
     def write_inventory(self) -> None:
-        groups = {"managers": {"hosts": {name: self._reach(self.lab.host(name)) for name in self.managers}}}
+        groups = {"managers": {"hosts": {host.name: self._reach(host) for host in self.lab}}}
         variables = {
             "ansible_user": "deploy", "ansible_become_password": PASSWORD,
             "ansible_ssh_private_key_file": str(self.lab.home.key),
@@ -53,7 +51,7 @@ class Operator:
         arguments = " ".join(f"-o {shlex.quote(option)}" for option in (*options, f"ProxyCommand={proxy}"))
         return {"ansible_host": public(host), "ansible_ssh_common_args": arguments}
 
-    def play(self, name: str, *options: str, code: int = 0) -> str:
+    def play(self, name: str, *options: str) -> str:
         """Run a playbook of the collection, as an operator would from that folder."""
         self.write_inventory()
         program = str(ROOT / ".venv" / "bin" / "ansible-playbook")
@@ -64,7 +62,7 @@ class Operator:
             [program, "-i", "hosts.json", f"swarm.cluster.{name}", *options],
             cwd=self.folder, env=environment, capture_output=True, text=True, timeout=900,
         )  # fmt: skip
-        assert done.returncode == code, done.stdout + done.stderr
+        assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
 
@@ -90,12 +88,12 @@ def furnish(lab: Lab, host: Host) -> None:
 def started(lab: Lab) -> dict[str, str]:
     """The start time and restart count of each host's pre-existing container."""
     form = "inspect --format '{{.State.StartedAt}} {{.RestartCount}}' before"
-    return {host.name: host.engine(form).out for host in lab if host.state == "running"}
+    return {host.name: host.engine(form).out for host in lab}
 
 
 @pytest.fixture
 def operator(lab: Lab, tmp_path: Path) -> Operator:
-    """An operator with four prepared hosts (one is added later) and the collection in an empty folder."""
+    """An operator with three prepared hosts and the collection in an empty folder."""
     for host in lab:
         furnish(lab, host)
     platform = ["--python", python_of(lab.host("host1")), "--machine", os.uname().machine]
@@ -110,7 +108,7 @@ def operator(lab: Lab, tmp_path: Path) -> Operator:
     )
     page = (ROOT / "docs" / "ansible" / "hosts.md").read_text()
     (tmp_path / "ansible.cfg").write_text(page.partition("```ini\n")[2].partition("```")[0])
-    return Operator(tmp_path, lab, ["host1", "host2", "host3"])
+    return Operator(tmp_path, lab)
 
 
 def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> None:
@@ -126,19 +124,9 @@ def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> N
         second.address,
     ]
     second.docker("service create --quiet --name web --replicas 4 --publish 30080:80 whoami", timeout=120)
-
-    # A manager fails permanently. The run that adds its replacement reports it as unreachable.
-    first.kill()
-    del before["host1"]
-    operator.managers.append("host4")
-    added = operator.play("add_nodes", code=UNREACHABLE)
-    assert len(nodes(second)) == 4, added
-    operator.play("remove_node", "-e", "swarm_node=host1")
-    operator.managers.remove("host1")
-    assert [node["Hostname"] for node in nodes(second) if node["ManagerStatus"]] == ["host2", "host3", "host4"]
     eventually(lambda: len(running(second, "web")) == 4)
 
     tasks = containers(lab)
     told = operator.play("upgrade", "-e", f"swarm_agent_archive={next_version(tmp_path, second)}")
     assert containers(lab) == tasks and started(lab) == before, told
-    eventually(lambda: all(host.http(30080) for host in lab if host.state == "running"))
+    eventually(lambda: all(host.http(30080) for host in lab))

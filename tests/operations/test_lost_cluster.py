@@ -1,5 +1,6 @@
-"""All hosts of the tutorial's cluster are lost, and `swarm restore` brings it back from a real S3 server.
+"""The tutorial's cluster loses the database's host, and `swarm host replace` brings the site back.
 
+Then all hosts are lost, and `swarm restore` brings the cluster back from a real S3 server.
 Two servers replace three. One has an old name and address, and the other has neither. The user's machine still
 remembers the lost cluster. The tests are the steps of one story.
 """
@@ -15,16 +16,54 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(3000)]
 
 OLD, NEW = ("host1", "host2", "host3"), ("host2", "host4")
+KEY = "/etc/ssh/ssh_host_ed25519_key"
 
 
 @pytest.fixture(scope="module")
 def notes(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> NotesCluster:
-    return notes_cluster(lab, tmp_path_factory.mktemp("notes"))
+    return notes_cluster(lab, tmp_path_factory.mktemp("notes"), database_on="host3")
+
+
+def hosts(notes: NotesCluster) -> dict[str, dict]:
+    return {node["hostname"]: node for node in notes.run("swarm host ls --json").json}
+
+
+def remembered(notes: NotesCluster) -> set[str]:
+    return set(notes.run("swarm cluster ls --json").json[0]["managers"])
+
+
+def reinstall(notes: NotesCluster, name: str) -> str:
+    """Give a host an empty disk and a new ssh host key, which its user does not know. Returns the key's fingerprint."""
+    known = notes.lab.home.known_hosts.read_text()
+    notes.renew(name)
+    host = notes.lab.host(name)
+    host.exec(f"rm -f /etc/ssh/ssh_host_*; ssh-keygen -q -N '' -t ed25519 -f {KEY}; systemctl try-restart ssh")
+    notes.lab.home.known_hosts.write_text(known)
+    return host.exec(f"ssh-keygen -l -f {KEY}.pub").out.split()[1]
+
+
+def test_one_command_replaces_a_reinstalled_host(notes: NotesCluster) -> None:
+    notes.living().docker("node update --label-add disk=ssd host3")
+    before, managers = hosts(notes)["host3"], remembered(notes)
+    fingerprint = reinstall(notes, "host3")
+    known = notes.lab.home.known_hosts.read_text()
+
+    refused = notes.run("swarm host replace host3 --yes", code=1)
+    assert fingerprint in refused.out and "--host-key" in refused.err
+    assert notes.lab.home.known_hosts.read_text() == known and hosts(notes)["host3"]["role"] == "manager"
+
+    done = notes.run(f"swarm host replace host3 --yes --host-key {fingerprint}")
+    assert "Volume notes_data goes to the new host, from backup" in done.out and "all services run." in done.out
+    notes.check("host1", "host2", "host3")
+    after = hosts(notes)["host3"]
+    assert after["id"] != before["id"] and after["reachability"] == "reachable" and after["labels"] == before["labels"]
+    assert notes.owner() == "host3" and remembered(notes) == managers
 
 
 @pytest.fixture(scope="module")
 def repository(notes: NotesCluster) -> str:
-    notes.lab.host("host1").docker("node update --label-add disk=fast host1")
+    for name in ("host1", "host3"):  # the new name succeeds one of them
+        notes.living().docker(f"node update --label-add disk=fast {name}")
     repository = notes.keep_offsite()
     # The volume's last backup is newer than the state's, as on any night.
     notes.back_up()

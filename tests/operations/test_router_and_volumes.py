@@ -80,16 +80,6 @@ def test_preflight_names_what_holds_the_routers_ports(lab, first):
     play("site.yml", "--limit", "host1", "--tags", "preflight")
 
 
-def test_the_demo_is_served_through_an_upgrade_and_reset_removes_the_router(lab, first):
-    play("site.yml", *ON)
-    assert "--resolve demo.test:443:" in said(play("playbooks/demo.yml"))
-    before = [main_pid(host, "swarm-router") for host in lab]
-    play("playbooks/upgrade.yml", "-e", '{"swarm_agent_settings": {"unused_image_days": 8}}')
-    assert [main_pid(host, "swarm-router") for host in lab] == before
-    play("playbooks/reset.yml", "-e", "swarm_reset_confirm=true")
-    assert [host.exec(f"ls -d {UNIT} /run/swarm-router", check=False).out for host in lab] == [""] * 3
-
-
 def note(host, volume):
     return host.exec(f"cat /var/lib/docker/volumes/{volume}/_data/note").out
 

@@ -1,6 +1,6 @@
-"""A release installs and fills a cluster with autolock. This checkout upgrades it, and then restores its backup.
+"""The oldest release installs and fills a cluster with autolock. This checkout upgrades it, and restores its backup.
 
-Both use the same inventory and command lines, in the release's names. The tests share one cluster and run in order.
+Both use the same inventory and command lines, in the release's names. test_upgrade_folders.py has the last release.
 `UPGRADE_FROM=COMMIT pytest tests/operations/test_upgrade_from_release.py` starts from any release.
 """
 
@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,21 +17,18 @@ import pytest
 import yaml
 
 from swarm_agent.model import levels
-from tests.releases.starts import LAST, OLDEST
+from tests.releases.starts import OLDEST
 from tests.support import deploying
 from tests.support.checkouts import Checkout
-from tests.support.clusterkit import http, nodes, outside, running
+from tests.support.clusterkit import http, outside, running
 from tests.support.labkit import Host, Lab
-from tests.support.new_hosts import new_lab
 from tests.support.playbooks import Played
 from tests.support.upgrading import Load, containers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(1800)]
 
-STARTS = {"oldest": (OLDEST, 3), "last-one-manager": (LAST, 1)}
-"""The commit of a release, and how many of the three hosts are managers."""
-CHOSEN = {commit: (commit, 3)} if (commit := os.environ.get("UPGRADE_FROM")) else STARTS
+RELEASE = os.environ.get("UPGRADE_FROM") or OLDEST
 
 PORT = 8087
 SOCKET = "/run/swarm-agent/docker.sock"
@@ -87,7 +83,7 @@ class Site:
         return Checkout().play(self.folder / "hosts.yml", *arguments, check=check)
 
 
-def inventory(lab: Lab, release: Checkout, managers: int) -> dict[str, Any]:
+def inventory(lab: Lab, release: Checkout) -> dict[str, Any]:
     shared = yaml.safe_load(lab.home.inventory.read_text())["all"]["vars"]
     shared |= release.variables(
         engine_daemon_options=shared.pop("swarm_engine_daemon_options"),
@@ -101,7 +97,7 @@ def inventory(lab: Lab, release: Checkout, managers: int) -> dict[str, Any]:
         (host.name, {"ansible_host": host.address, **release.variables(cluster_node_labels={"rack": host.name})})
         for host in lab
     ]
-    groups = {"managers": {"hosts": dict(hosts[:managers])}, "workers": {"hosts": dict(hosts[managers:])}}
+    groups = {"managers": {"hosts": dict(hosts)}, "workers": {"hosts": {}}}
     return {"all": {"vars": shared, "children": groups}}
 
 
@@ -141,20 +137,18 @@ def check_worker(site: Site) -> None:
     eventually(lambda: site.first.docker("exec", task["id"], "sh", "-c", script).out == "s3cretcolour=blue")
 
 
-@pytest.fixture(scope="module", params=list(CHOSEN))
-def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+@pytest.fixture(scope="module")
+def site(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
     """The release's cluster and backup."""
-    commit, managers = CHOSEN[request.param]
-    with new_lab(installed=False) as lab:
-        site = Site(lab, Checkout.of(commit, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
-        (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release, managers)))
-        (site.folder / "key").write_text("a passphrase")
-        site.old("site.yml")
-        lab.images("alpine", "whoami")
-        site.old("playbooks/services.yml", *site.extra(**DECLARED))
-        site.old("playbooks/backup.yml", *site.backup)
-        [site.version], site.objects = versions(lab), declared(site.first)
-        yield site
+    site = Site(lab, Checkout.of(RELEASE, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
+    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release)))
+    (site.folder / "key").write_text("a passphrase")
+    site.old("site.yml")
+    lab.images("alpine", "whoami")
+    site.old("playbooks/services.yml", *site.extra(**DECLARED))
+    site.old("playbooks/backup.yml", *site.backup)
+    [site.version], site.objects = versions(lab), declared(site.first)
+    return site
 
 
 def test_the_command_works_on_the_release_or_says_what_it_lacks(site, tmp_path):
@@ -215,7 +209,7 @@ def test_the_same_command_lines_then_change_nothing(site):
 
 def test_the_release_is_now_too_old_to_install(site):
     if site.level == levels.CURRENT:
-        pytest.skip("this checkout has the feature level of the last release")
+        pytest.skip("the release has the feature level of this checkout")
     before = versions(site.lab), processes(site.lab)
     refused = site.new("site.yml", *site.extra(agent_archive=f".cache/{site.version}.tar.gz"), check=False)
     assert refused.returncode != 0 and f"but the cluster has level {levels.CURRENT}" in " ".join(refused.stdout.split())
@@ -224,14 +218,14 @@ def test_the_release_is_now_too_old_to_install(site):
 
 def test_locked_managers_need_the_key(site):
     key = get(site.first, "/swarm/unlockkey")["UnlockKey"]
-    managers = [site.lab.host(node["Hostname"]) for node in nodes(site.first) if node["ManagerStatus"]]
+    managers = list(site.lab)
     for host in managers[-2:]:
         host.exec("systemctl restart swarm-agent", timeout=120)
-    if len(managers) == 3:  # the first one runs, but has no quorum
-        before = processes(site.lab)
-        refused = site.new("site.yml", "--limit", "host1", *site.extra(agent_settings={}), check=False)
-        assert "a restart would lock this manager" in " ".join(refused.stdout.split()), refused.stdout
-        assert set(refused.changed.values()) == {0} and processes(site.lab) == before
+    # The first manager runs, but has no quorum.
+    before = processes(site.lab)
+    refused = site.new("site.yml", "--limit", "host1", *site.extra(agent_settings={}), check=False)
+    assert "a restart would lock this manager" in " ".join(refused.stdout.split()), refused.stdout
+    assert set(refused.changed.values()) == {0} and processes(site.lab) == before
     done = site.new("site.yml", "-vvv", "-e", f"swarm_unlock_key={key}")
     assert key not in done.stdout
     assert {get(host, "/info")["Swarm"]["LocalNodeState"] for host in managers} == {"active"}

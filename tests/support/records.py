@@ -71,8 +71,8 @@ class Site(http.client.HTTPSConnection):
 class Writers:
     """One client for each host, while the block runs. A client keeps its connection and never repeats a request."""
 
-    def __init__(self, hosts, root, timeout=30, send=None):
-        self.requests, self._send = [], send or post
+    def __init__(self, hosts, root, timeout=30, send=None, pause=PAUSE):
+        self.requests, self._send, self._pause = [], send or post, pause
         self._over = threading.Event()
         self._threads = [threading.Thread(target=self._write, args=(host, root, timeout)) for host in hosts]
 
@@ -101,7 +101,7 @@ class Writers:
             record, begun = f"record {number} of {host.name}", time.time()
             outcome, detail = self._send(site, record)
             self.requests.append(Request(record, host.name, begun, time.time(), outcome, detail))
-            over = self._over.wait(PAUSE)
+            over = self._over.wait(self._pause)
             if over or outcome in (NO_ANSWER, WRONG) or number % REQUESTS_PER_CONNECTION == 0:
                 site.close()
             if over:

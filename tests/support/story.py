@@ -8,7 +8,7 @@ from tests.support.checked_out import commit_number
 from tests.support.clusterkit import cluster
 from tests.support.faults import WAIT, Faults, is_whole
 from tests.support.reader import Reader
-from tests.support.records import Site, Writers, violations
+from tests.support.records import PAUSE, Site, Writers, violations
 from tests.support.routers import routers
 from tests.support.tutorial import PAGE
 from tests.support.waiting import eventually
@@ -40,13 +40,13 @@ def deployed_on_installed(lab, home):
 
 
 @contextmanager
-def under_load(lab, reader, rng, kind=Faults):
+def under_load(lab, reader, rng, kind=Faults, pause=PAUSE):
     """Make all hosts managers, start a client at each, and yield the faults."""
     first = lab.host("host1")
     first.docker("node promote host2 host3")
     eventually(lambda: is_whole(first), WAIT)
     root = first.exec("swarmctl route ca").out
-    with Writers(lab, root) as writers, Alarms(lab) as alarms:
+    with Writers(lab, root, pause=pause) as writers, Alarms(lab) as alarms:
         faults = kind(lab, reader, writers, alarms, root, rng)
         faults.settle()
         yield faults

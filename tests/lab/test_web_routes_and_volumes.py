@@ -16,7 +16,6 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SCRAPE = "curl -s --unix-socket /run/swarm-agent/docker.sock http://agent/swarm-agent/metrics"
-STATE = "/var/lib/docker/swarm-volumes"
 REPOSITORY = "/var/backups/seen"
 expect.set_options(timeout=PATIENCE)
 

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -43,7 +42,7 @@ def images_of(host: Host, service: str) -> set[tuple[str, str]]:
     return {tuple(host.engine("inspect", "-f", "{{.Config.Image}} {{.Image}}", id_).out.split()) for id_ in ids}  # type: ignore[misc]
 
 
-def test_a_locally_built_image_runs_on_all_hosts(first: Host, lab: Lab) -> None:
+def test_a_local_build_runs_on_all_hosts_and_an_update_takes_no_other_of_its_tag(first: Host, lab: Lab) -> None:
     image = build(first, "app", "one")
     created = first.docker("service", "create", BRIEFLY, "--name", "app", "--replicas", "5", "app", timeout=120)
     assert "registry" not in created.err + created.out
@@ -53,6 +52,15 @@ def test_a_locally_built_image_runs_on_all_hosts(first: Host, lab: Lab) -> None:
     for host in lab:
         assert images_of(host, "app") == {("app:latest", image)}
         assert {line.split()[0] for line in host.engine("ps", "--format", "{{.Image}}").lines} == {"app:latest"}
+
+    other = build(lab.host("host2"), "app:2", "older")
+    image = build(first, "app:2", "newer")
+    first.docker("service", "update", "--update-parallelism", "0", "--image", "app:2", "app", timeout=120)
+    eventually(lambda: len(running(first, "app")) == 5)
+    assert {id_ for host in lab for _, id_ in images_of(host, "app")} == {image}
+    assert lab.host("host2").engine("image", "inspect", "-f", "{{.Id}}", "app:2").out == other
+    assert all(name.startswith("app:2") for host in lab for name, _ in images_of(host, "app"))
+    first.docker("service", "rm", "app")
 
 
 def test_build_and_deploy_through_an_ssh_context(first: Host, lab: Lab, tmp_path: Path) -> None:
@@ -71,17 +79,6 @@ def test_build_and_deploy_through_an_ssh_context(first: Host, lab: Lab, tmp_path
         subprocess.run(["docker", *line.split()], env=environment, check=True, timeout=120)
     assert {task["node"] for task in running(first, "laptop")} == {"host1", "host2", "host3"}
     first.docker("service", "rm", "laptop")
-
-
-def test_an_update_rolls_out_this_build_and_no_other_of_the_same_tag(first: Host, lab: Lab) -> None:
-    other = build(lab.host("host2"), "app:2", "older")
-    image = build(first, "app:2", "newer")
-    first.docker("service", "update", "--update-parallelism", "0", "--image", "app:2", "app", timeout=120)
-    eventually(lambda: len(running(first, "app")) == 5)
-    assert {id_ for host in lab for _, id_ in images_of(host, "app")} == {image}
-    assert lab.host("host2").engine("image", "inspect", "-f", "{{.Id}}", "app:2").out == other
-    assert all(name.startswith("app:2") for host in lab for name, _ in images_of(host, "app"))
-    first.docker("service", "rm", "app")
 
 
 def test_twenty_services_with_new_images_at_once(first: Host) -> None:
@@ -155,27 +152,18 @@ def test_sharing_can_be_turned_off(first: Host) -> None:
 
 
 @pytest.fixture
-def containerd_store(first: Host, lab: Lab) -> Iterator[None]:
+def containerd_store(first: Host, lab: Lab) -> None:
     """host1 and host2 use the containerd image store, which is the default of engine 29. host3 uses the classic one."""
     if int(first.engine("version --format {{.Server.Version}}").out.partition(".")[0]) < 28:
         pytest.skip("this engine has no complete containerd image store")
-    usual = lab.home.load().store
-
-    def configure(stores: dict[str, str]) -> None:
-        for name, store in stores.items():
-            host = lab.host(name)
-            eventually(lambda host=host: not host.engine("ps -aq --filter label=com.docker.swarm.task").out)
-            lab.use_store(store, on=[name])
-
-    configure({"host1": "containerd", "host2": "containerd", "host3": "classic"})
-    for host in (first, lab.host("host2")):
-        host.engine("image prune --all --force")  # builds of an earlier run
-    yield
-    first.docker("service rm stores", check=False)
-    configure(dict.fromkeys(lab.hosts, usual))
-    lab.images()
+    if services := first.docker("service ls --quiet").lines:
+        first.docker("service", "rm", *services)
+    for host, store in zip(lab, ("containerd", "containerd", "classic"), strict=True):
+        eventually(lambda host=host: not host.engine("ps -aq --filter label=com.docker.swarm.task").out)
+        lab.use_store(store, on=[host.name])
 
 
+@pytest.mark.ends_lab
 def test_builds_reach_hosts_with_either_image_store(
     first: Host, lab: Lab, containerd_store: None, tmp_path: Path
 ) -> None:

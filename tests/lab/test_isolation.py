@@ -110,6 +110,7 @@ def nothing_else_changes(team):
     for caller in team.callers.values():
         caller.close()  # the agent may end an idle connection
     team.admin.send("DELETE", IDLE)
+    eventually(lambda: "remove" not in [task["DesiredState"] for task in team.admin.get("/tasks")])
     assert state() == before
 
 

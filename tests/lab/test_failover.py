@@ -16,6 +16,15 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(2400)]
 
+REWIND = "/usr/lib/postgresql/17/bin/pg_rewind"
+STUCK_REWIND = """#!/bin/sh
+[ "$1" = --help ] && exit
+for file in /data/postgres/pg_wal/0*; do [ "${file##*.}" = history ] || : > "$file"; done
+touch /tmp/rewinding
+exec sleep 1000
+"""
+"""A pg_rewind that has truncated files, as the real one does, and never gets to copy them."""
+
 
 @pytest.fixture(scope="module")
 def notes(lab, tmp_path_factory):
@@ -63,6 +72,21 @@ def test_the_host_with_the_primary_and_the_address_is_cut_off(lab, notes, box):
     host = notes.primary()
     notes.give_address_to(host)
     survive(notes, box, host, lambda: lab.cut(host.name))
+
+
+def test_a_former_primary_that_is_stopped_during_its_rewind_copies_the_database(notes):
+    """The cluster stops the old tasks of a host that returns, just when Patroni begins to rewind there."""
+    host = notes.primary()
+    container = notes.container(host)
+    host.engine("exec", "-i", "--user=root", container, "tee", REWIND, stdin=STUCK_REWIND)
+    pid = host.engine("inspect", "--format={{.State.Pid}}", container).out
+    host.exec(f"nsenter --net --target {pid} iptables -A OUTPUT ! -o lo -j DROP")
+    eventually(lambda: "primary" in [notes.patroni(it, "/patroni")["role"] for it in notes.others(host)], WAIT, every=1)
+    host.exec(f"nsenter --net --target {pid} iptables -D OUTPUT ! -o lo -j DROP")
+    eventually(lambda: host.exec(f"test -e /proc/{pid}/root/tmp/rewinding"), WAIT)
+    host.engine("stop", container, timeout=WAIT)
+    notes.settle()
+    notes.check_records()
 
 
 def test_the_primary_loses_its_link_to_one_standby(lab, notes):

@@ -33,6 +33,8 @@ postgresql:
   listen: 0.0.0.0:5432
   data_dir: /data/postgres
   pgpass: /tmp/pgpass
+  # A former primary rewinds its data to follow the new one. After an interrupted rewind, it needs a new copy.
+  remove_data_directory_on_rewind_failure: true
   basebackup:
     checkpoint: fast
   parameters:

@@ -11,7 +11,7 @@ import pytest
 from tests.support import deploying
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab(count=1), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 FORCED = 'restrict,command="docker -H unix:///run/swarm-agent/docker.sock system dial-stdio"'
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 from msgspec.structs import replace
@@ -47,7 +48,8 @@ def fill(tx):
 
 
 @pytest.fixture
-async def address(tmp_path):
+async def address(tmp_path, monkeypatch):
+    monkeypatch.setattr(kit, "NOW", time.time_ns())  # a whole run imports the kit more than an hour before this test
     async with http_engine(tmp_path / "e.sock"), open_door(tmp_path, tmp_path / "e.sock", TalkingNode()) as door:
         TalkingNode.door, said = door.path, asyncio.Queue()
         await door.node.init(InitRequest())

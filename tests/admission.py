@@ -9,19 +9,22 @@ from __future__ import annotations
 import fcntl
 import os
 import time
+from collections import deque
 from collections.abc import Callable, Generator
 from pathlib import Path
 
 import pytest
 
 CORES = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 1
-SAMPLE_SECONDS = 4
+SAMPLE_SECONDS = 1
+WINDOW = 12
+"""Samples. Even a busy file waits for some seconds now and then, and a file that begins in such a pause stays."""
 SPARE_CORES = 0.5
-"""So much must have been idle during a sample, unless fewer files run than the machine has cores."""
+"""So much must have been idle on average during the window, unless fewer files run than the machine has cores."""
 
 
 def idle_cores() -> float:
-    """Measure how many cores are idle, on average over the next seconds."""
+    """Measure how many cores are idle, on average during one sample."""
 
     def idle_seconds() -> float:
         _, _user, _nice, _system, idle, waiting, *_ = Path("/proc/stat").read_text().split(maxsplit=6)
@@ -34,8 +37,9 @@ def idle_cores() -> float:
 
 def wait_for_room(running: Callable[[], int], measure_idle: Callable[[], float], cores: int) -> None:
     """Return when another file may begin. `running` counts the files that run now."""
-    while running() >= cores and measure_idle() < SPARE_CORES:
-        continue
+    idle: deque[float] = deque(maxlen=WINDOW)
+    while running() >= cores and sum(idle) / WINDOW < SPARE_CORES:
+        idle.append(min(measure_idle(), 1))
 
 
 class Admission:

@@ -1,6 +1,6 @@
 """A file begins only if the machine has time for it."""
 
-from tests.admission import wait_for_room
+from tests.admission import WINDOW, wait_for_room
 
 
 def test_each_core_gets_a_file_however_busy_the_machine_is():
@@ -9,8 +9,9 @@ def test_each_core_gets_a_file_however_busy_the_machine_is():
     assert samples == [0.0]
 
 
-def test_a_further_file_waits_for_idle_time():
-    samples = [0.0, 0.1, 0.9, 0.0]
+def test_a_further_file_waits_for_idle_time_that_is_more_than_a_pause():
+    pause, busy, half_idle = [2.0] * 4, [0.0] * WINDOW, [0.5] * WINDOW
+    samples = [*pause, *busy, *half_idle, 0.0]
     wait_for_room(lambda: 2, lambda: samples.pop(0), cores=2)
     assert samples == [0.0]
 

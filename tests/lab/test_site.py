@@ -1,4 +1,4 @@
-"""site.yml and the modules on real hosts: runs are idempotent, check mode is accurate, failed rollouts are reported."""
+"""site.yml on real hosts: runs are idempotent, check mode is accurate, and a wrong run changes nothing."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ import re
 
 import pytest
 
-from tests.support.clusterkit import cluster, outside, running
 from tests.support.labkit import Lab, run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]  # playbooks are slow beside three other labs
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(900)]
 
 
 def archive(lab: Lab) -> str:
@@ -21,18 +20,7 @@ def archive(lab: Lab) -> str:
     return f"swarm_agent_archive=.cache/{version}.tar.gz"
 
 
-def service(lab: Lab, check: bool = True, **arguments: object) -> tuple[int, str]:
-    """Exit code and output of swarm_service on host1."""
-    done = run(
-        [".venv/bin/ansible", "-i", str(lab.home.inventory), "host1", "--diff", "-m", "swarm.cluster.swarm_service",
-         "-a", json.dumps(arguments)],
-        check=check, timeout=300,
-    )  # fmt: skip
-    return done.code, done.out
-
-
 def test_a_cluster_is_created_once_and_later_runs_change_nothing(lab: Lab) -> None:
-    outside(lab)
     pinned = archive(lab)
     told = play("site.yml", "-e", pinned, "--check", "--diff")
     assert told.changed["host1"] > 0 and "Swarm: inactive" in lab.host("host1").docker("info").out
@@ -52,7 +40,7 @@ def test_the_agent_runs_in_a_sandbox(lab: Lab) -> None:
 
 
 def test_labels_availability_and_the_web_page_from_the_inventory(lab: Lab) -> None:
-    first, second = cluster(lab), lab.host("host2")
+    first, second = lab.host("host1"), lab.host("host2")
     extra = json.dumps(
         {
             "swarm_cluster_node_labels": {"disk": "ssd"},
@@ -75,53 +63,6 @@ def test_preflight_stops_before_any_change(lab: Lab) -> None:
 
 
 def test_a_second_cluster_is_refused(lab: Lab) -> None:
-    cluster(lab)
     lab.host("host1").docker("swarm leave --force", timeout=120)
     done = play("site.yml", "-e", archive(lab), check=False)
     assert done.returncode != 0 and "This run includes no manager of the cluster" in done.stdout, done.stdout
-
-
-def test_a_service_from_creation_to_removal(lab: Lab) -> None:
-    first = cluster(lab)
-    declared = {"name": "web", "image": "redis:3.0.6", "replicas": 3, "update_config": {"monitor": "2s"}}
-    declared["restart_config"] = {"delay": "1s"}
-    code, output = service(lab, **declared)
-    assert "CHANGED" in output and len(running(first, "web")) == 3
-    code, output = service(lab, **declared)
-    assert "SUCCESS" in output
-
-    code, output = service(lab, check=False, name="web", image="redis:broken")
-    assert code != 0 and "the update was paused" in output, output
-    # A working image fixes the service. The paused update must not fail the module once the spec is good.
-    code, output = service(lab, name="web", image="redis:3.0.7")
-    assert "CHANGED" in output
-    assert {task["image"].split("@")[0] for task in running(first, "web")} == {"redis:3.0.7"}
-
-    code, output = service(
-        lab, check=False, name="web", image="redis:broken", update_config={"failure_action": "rollback"}
-    )
-    assert code != 0 and "rolled back" in output, output
-    assert len(running(first, "web")) == 3
-
-    code, output = service(lab, name="web", state="absent")
-    assert "CHANGED" in output and first.docker("service ls -q").out == ""
-
-
-def test_a_missing_image_is_reported_with_the_hosts_error(lab: Lab) -> None:
-    cluster(lab)
-    code, output = service(lab, check=False, name="ghost", image="ghost:1", wait_timeout=5)
-    assert code != 0 and "0 of 1 tasks running" in output and "No such image: ghost:1" in output, output
-
-
-def test_the_node_module_returns_only_after_the_drain_is_complete(lab: Lab) -> None:
-    first = cluster(lab)
-    # `sleep` ignores SIGTERM as the first process of a container, so each task takes 3 s to stop.
-    slow = {"stop_signal": "SIGTERM", "stop_grace_period": "3s", "update_config": {"monitor": "1s"}}
-    service(lab, name="web", image="alpine", args=["sleep", "1000"], replicas=4, **slow)
-    run(
-        [".venv/bin/ansible", "-i", str(lab.home.inventory), "host1", "-m", "swarm.cluster.swarm_node",
-         "-a", "name=host2 availability=drain"],
-        timeout=120,
-    )  # fmt: skip
-    assert lab.host("host2").engine("ps -q --filter label=com.docker.swarm.task.id").out == ""
-    assert {task["node"] for task in running(first, "web")} <= {"host1", "host3"}

@@ -1,7 +1,7 @@
 """Runs every declarative module on a live cluster: check, create, repeat, change and remove.
 
-The modules run in this process against host1's socket, as Ansible would run them. test_site and test_verbs cover the
-path over ssh.
+The modules run in this process against host1's socket, as Ansible would run them. test_verbs.py covers the path
+over ssh.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
-from tests.support.clusterkit import cluster, running
+from tests.support.clusterkit import cluster, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 from tests.unit.collection.conftest import run_module
@@ -121,7 +121,21 @@ def test_services(call: Call, first: Host) -> None:
     assert call("swarm_service", name="web", state="rolled_back")["changed"] is False
     broken = call("swarm_service", name="web", image="redis:broken", wait_timeout=60, fails=True)
     assert "the update was paused" in broken["msg"]
-    call("swarm_service", name="web", state="absent")
+
+    # The paused update must not fail the module once the spec is good.
+    assert call("swarm_service", name="web", image="whoami")["changed"] is True
+    assert [task["image"] for task in running(first, "web")] == ["whoami:latest"] * 3
+    going_back = {"update_config": {"failure_action": "rollback", "monitor": "2s"}}
+    assert "rolled back" in call("swarm_service", name="web", image="redis:broken", **going_back, fails=True)["msg"]
+    assert [task["image"] for task in running(first, "web")] == ["whoami:latest"] * 3
+    assert call("swarm_service", name="web", state="absent")["changed"] is True
+    assert first.docker("service ls -q").out == ""
+
+
+def test_a_missing_image_is_reported_with_the_hosts_error(call: Call) -> None:
+    told = call("swarm_service", name="ghost", image="ghost:1", wait_timeout=5, fails=True)["msg"]
+    assert "0 of 1 tasks running" in told and "No such image: ghost:1" in told
+    call("swarm_service", name="ghost", state="absent")
 
 
 COMPOSE = """
@@ -206,12 +220,15 @@ def test_nodes(call: Call, first: Host, lab: Lab) -> None:
     assert "is the last manager" in refused["msg"]
 
 
-def test_a_drain_that_takes_too_long_says_what_still_runs(call: Call) -> None:
+def test_a_drain_waits_for_the_last_task_or_says_what_still_runs(call: Call, lab: Lab) -> None:
     stubborn = {"command": ["sh", "-c", "trap '' TERM; while :; do sleep 1; done"], "stop_grace_period": "10s"}
     call("swarm_service", name="stubborn", image="alpine", mode="global", stop_signal="SIGTERM", **stubborn, **FAST)
     late = call("swarm_node", name="host2", availability="drain", wait_timeout=1, fails=True)
     assert "host2 is not drained after 1 s; last seen: stubborn." in late["msg"] and "running" in late["msg"]
-    call("swarm_node", name="host2", availability="active")
+    call("swarm_node", name="host3", availability="drain")
+    assert task_containers(lab.host("host3"), "stubborn") == []
+    for name in ("host2", "host3"):
+        call("swarm_node", name=name, availability="active")
     call("swarm_service", name="stubborn", state="absent")
 
 

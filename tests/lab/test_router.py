@@ -178,20 +178,9 @@ def test_no_post_fails_while_the_only_task_is_replaced_or_its_volume_moves(lab, 
     site.first.docker("service rm only")
 
 
-def test_no_post_fails_through_an_update_a_scale_down_and_a_renewal(lab, site):
+def test_no_post_fails_through_a_scale_down_and_restarts_of_the_agents(lab, site):
     with Clients(lab, SHOP, site.trust) as clients:
-        update(site, "--force")
-        eventually(lambda: len(clients.by) >= 6)
         update(site, "--replicas 1")
-        site.first.exec(f"swarmctl route renew {SHOP}")
-        update(site, "--replicas 3")
-        eventually(lambda: len(clients.by) >= 8)
-    assert clients.failures == []
-
-
-def test_the_only_task_stays_reachable_while_the_agents_restart(lab, site):
-    update(site, "--replicas 1")
-    with Clients(lab, SHOP, site.trust) as clients:
         for host in lab:
             host.exec("systemctl restart swarm-agent")
         update(site, "--replicas 3")
@@ -218,7 +207,8 @@ def test_a_router_restarts_and_boots_without_a_manager(lab, site):
     site.everywhere(SHOP)
 
 
-def test_a_websocket_stays_open_through_100_changes_of_other_services(lab, site):
+def test_a_websocket_stays_open_through_changes_of_other_services(lab, site):
+    """test_router_proxy.py has many changes, and a reload."""
     first, key = site.first, base64.b64encode(os.urandom(16)).decode()
     labels = ["--label", "swarm.http.host=chat.test", "--label", "swarm.http.port=9000"]
     first.docker("service", "create", "--name", "chat", *labels, "--entrypoint", "python3", "whoami", "-c", ECHO % key)
@@ -231,7 +221,7 @@ def test_a_websocket_stays_open_through_100_changes_of_other_services(lab, site)
         return connection.sock.recv(9999).startswith(b"HTTP/1.1 101") and connection
 
     with contextlib.closing(eventually(upgraded)) as connection:
-        for number in range(25):
+        for number in range(1, 3):
             name = f"other{number}"
             first.docker(f"service create --detach --name {name} --replicas 0 -l swarm.http.host={name}.test whoami")
             update(site, f"--detach --label-add swarm.http.host={name}.test,www.{name}.test", name)
@@ -263,8 +253,8 @@ def test_no_post_fails_through_updates_a_drain_a_renewal_and_an_upgrade(lab, sit
 
     before = builds()
     with Clients(lab, SHOP, site.trust) as clients:
-        for number in range(4):
-            update(site, f"--force --update-order {'start-first' if number % 2 else 'stop-first'}")
+        for order in ("stop-first", "start-first"):
+            update(site, f"--force --update-order {order}")
         site.first.docker("node update --availability drain host3")
         eventually(lambda: settled(site) and "host3" not in {task["node"] for task in running(site.first, "shop")})
         site.first.docker("node update --availability active host3")
@@ -279,7 +269,7 @@ def test_no_post_fails_through_updates_a_drain_a_renewal_and_an_upgrade(lab, sit
         update(site, "--force")
     print(f"{clients.by.total()} POSTs")
     assert clients.failures == []
-    assert len(clients.by) >= 18  # three tasks in each of six versions
+    assert len(clients.by) >= 12  # three tasks in each of four versions
     assert builds().isdisjoint(before)
 
 

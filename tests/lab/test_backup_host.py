@@ -130,6 +130,7 @@ async def test_a_cancelled_command_ends_and_the_container_runs_on(host, own, com
 async def test_the_shell_of_a_container_hides_no_failure(host, own):
     container = host.container(own)
     errors = {"(echo half; false) | cat": "exit code 1", "false; echo rest": "exit code 1", "true": "printed nothing"}
+    errors["echo half; echo broken >&2; exit 3"] = "failed with exit code 3: broken"
     for number, (command, error) in enumerate(errors.items()):
         host.begin(own, f"job{number}", command=command, container_id=container)
         assert error in (await host.result(f"job{number}")).error

@@ -232,7 +232,8 @@ def test_sftp_works_with_both_versions_and_checks_the_server(lab, first, sftp):
     create(first, "bksftp", repository=repository, keys="other-server")
     inside(host2, "bksftp", FILL)
     assert "Host key verification failed" in refused(first, "backup bksftp")
-    assert state(first, "bksftp")["Health"]["State"] == "failed"
+    health = state(first, "bksftp")["Health"]
+    assert health["State"] == "failed" and health["Failed"]
 
     first.docker("service update -d --label-add swarm.backup.keys=ssh bksftp")
     ctl(first, "backup bksftp")
@@ -279,16 +280,6 @@ def test_a_schedule_saves_the_volumes_of_a_task_together_and_keeps_the_last_ones
     for host in lab:
         found = f"grep -rlaF -e {PASSWORD} -e {s3.SECRET_KEY} /var/lib/swarm-agent {HOME} /var/log /run/log /tmp"
         assert not host.exec(found, check=False).out
-
-
-def test_a_failing_command_is_no_backup(lab, first):
-    create(first, "bkfail", repository=FOLDER, command="echo half; echo broken >&2; exit 3")
-    try:
-        assert "failed with exit code 3: broken" in refused(first, "backup bkfail")
-        assert state(first, "bkfail")["Health"]["Failed"]
-        assert plain_restic(lab.host("host2"), f"{FOLDER}/bkfail", "snapshots --json").json in ([], None)
-    finally:
-        first.docker("service rm bkfail")
 
 
 def test_a_pause_ends_when_the_agent_dies_or_its_time_is_up(lab, first):

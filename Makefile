@@ -96,8 +96,9 @@ durations: $(VENV)/.made ## update tests/durations.json from the last runs of `t
 	$(BIN)/python -m tests.durations
 	@$(BIN)/python -m tests.shares --list
 
+# These tests wait for sockets and timers half of the time, so each core gets two processes.
 lane-unit: $(VENV)/.made
-	$(PYTEST) -n auto --dist worksteal --suite check tests/unit
+	$(PYTEST) -n $$((2 * $$(nproc))) --dist worksteal --suite check tests/unit
 
 lane-hosts:
 	$(AS_ROOT) $(MAKE) hosts

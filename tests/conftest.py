@@ -12,13 +12,13 @@ from tests import admission, durations, sharing
 from tests.suites import SUITES, suite_of
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    pluginmanager.register(sharing)
     parser.addoption("--suite", action="append", choices=SUITES, help="run only this suite; repeatable")
     parser.addoption("--as-cores-allow", action="store_true", help="with -n: begin a file only if a core has time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(sharing)
     if config.getoption("--as-cores-allow") and hasattr(config, "workerinput"):
         shared_folder = Path(config.option.basetemp).with_name("admission")  # beside the processes' own folders
         config.pluginmanager.register(admission.Admission(shared_folder, config.workerinput["workerid"]))

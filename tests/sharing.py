@@ -2,16 +2,32 @@
 
 - After a failed test, and after a test with the marker `ends_lab`, the next test gets new fixtures.
 - A file with the marker `story` is one long test, and its tests are the steps. A step runs only after all earlier ones.
+- `--backwards` reverses the tests of all other files. It finds a test that needs what an earlier one has left.
 """
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Generator
 
 import pytest
 
 FAILED = pytest.StashKey[bool]()  # of a test
 STEPS = pytest.StashKey[dict[str, bool]]()  # of a story's file: whether each step that has run went well
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--backwards", action="store_true", help="reverse the tests of each file that is not a story")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
+    if not config.getoption("--backwards"):
+        return
+    files = [list(tests) for _, tests in itertools.groupby(items, key=lambda item: item.path)]
+    items.clear()
+    for tests in files:
+        items.extend(tests if tests[0].get_closest_marker("story") else reversed(tests))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -44,6 +44,15 @@ def test_a_story_stops_at_a_failed_step(tmp_path):
     assert outcomes(tmp_path, STORY)[0] == ["PASSED", "FAILED", "SKIPPED"]
 
 
+def test_backwards_finds_a_test_that_needs_an_earlier_one_and_keeps_a_story_in_order(tmp_path):
+    tests = """
+def test_leaves_something(cluster): cluster.append("leftover")
+def test_needs_it(cluster): assert cluster
+"""
+    assert outcomes(tmp_path, tests, "--backwards")[0] == ["FAILED", "PASSED"]
+    assert outcomes(tmp_path, STORY, "--backwards")[0] == ["PASSED", "FAILED", "SKIPPED"]
+
+
 def test_a_step_alone_is_refused_with_the_step_that_it_needs(tmp_path):
     results, output = outcomes(tmp_path, STORY, "-k", "three")
     assert results == ["ERROR"] and "needs the step test_one" in output

@@ -22,17 +22,8 @@ def first(lab: Lab) -> Host:
     return cluster(lab)
 
 
-@pytest.fixture(scope="module")
-def tick(first: Host) -> None:
-    """A job that runs every minute. It is kept between tests, so that it has run twice when the last test checks it."""
-    create(
-        first, "tick", "--detach", "--mode", "replicated-job", "--label", "swarm.job.cron=* * * * *", command=("true",)
-    )
-
-
 def services(first: Host) -> list[str]:
-    """The names of all services but `tick`."""
-    return [name for name in first.docker("service ls --format {{.Name}}").lines if name != "tick"]
+    return first.docker("service ls --format {{.Name}}").lines
 
 
 @pytest.fixture(autouse=True)
@@ -128,7 +119,7 @@ def test_a_service_with_a_volume_is_rebalanced_only_when_named(first):
     eventually(lambda: on_each(first, "data").count("host3") == 1, timeout=60)
 
 
-def test_the_cluster_rebalances_automatically_when_enabled(first, tick):
+def test_the_cluster_rebalances_automatically_when_enabled(first):
     first.docker("node update --availability drain host3")
     create(first, "web", "--replicas", "4", "--stop-grace-period", "0s")
     first.exec(CTL, "rebalance", "--auto", "on")
@@ -260,7 +251,10 @@ def test_a_missing_runtime_or_gpu_is_reported_with_the_engines_error(first, labe
 # --- a job that ran during the other tests ---------------------------------------------------------------------------
 
 
-def test_a_job_with_a_schedule_runs_each_minute(first, tick):
+def test_a_job_with_a_schedule_runs_each_minute(first):
+    each_minute = ("--mode", "replicated-job", "--label", "swarm.job.cron=* * * * *")
+    create(first, "tick", "--detach", *each_minute, command=("true",))
+
     def status() -> dict[str, Any]:
         return first.docker("service inspect tick").json[0]["JobStatus"]
 

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.support.clusterkit import nodes, running, tasks
+from tests.support.clusterkit import create, nodes, running, tasks
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -130,7 +130,8 @@ def test_exec_accepts_every_name_of_a_task_on_any_host(hosts, number):
 
 def test_other_container_commands_reach_a_remote_task(hosts, tmp_path):
     first, _, third = hosts
-    task, container = task_on(first, third), container_on(third)
+    create(first, "far", "--constraint", "node.hostname==host3", command=("sh", "-c", SAY))  # the test adds to its log
+    task, container = task_on(first, third, "far"), container_on(third, "far")
     assert first.docker("container", "inspect", "--format", "{{.Id}}", task["id"]).out == container
     assert first.docker("logs", task["id"]).out.startswith("to-stdout")
     (tmp_path / "note").write_text("by hand")
@@ -155,7 +156,8 @@ def test_a_worker_knows_its_own_containers_only(hosts):
     assert "No such container" in refused.err
 
 
-def test_logs_and_exec_report_an_unavailable_node(lab, hosts):
+@pytest.mark.ends_lab
+def test_logs_and_exec_report_an_unavailable_node(hosts):
     first, _, third = hosts
     lost = next(node["ID"] for node in nodes(first) if node["Hostname"] == third.name)
     task = task_on(first, third)
@@ -169,5 +171,3 @@ def test_logs_and_exec_report_an_unavailable_node(lab, hosts):
     )
     refused = first.docker("exec", task["id"], "true", check=False, timeout=30)
     assert f"node {lost} is not available" in refused.err
-    lab.restore()
-    eventually(lambda: {node["Hostname"]: node["Status"] for node in nodes(first)}[third.name] == "Ready")

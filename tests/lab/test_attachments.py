@@ -1,4 +1,7 @@
-"""Plain containers on the cluster's attachable networks: `docker run --network`, `docker network connect`."""
+"""Plain containers on the cluster's attachable networks: `docker run --network`, `docker network connect`.
+
+The story follows three containers from their start to their removal.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from tests.support.clusterkit import cluster, running
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(180)]
 
 
 @pytest.fixture(scope="module")

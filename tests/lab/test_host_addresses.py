@@ -103,6 +103,7 @@ def test_preflight_join_and_status_report_an_overlap(lab, host1):
     finally:
         host3.exec("ip link delete office")
         host3.docker(join, check=False)
+    eventually(lambda: "overlaps" not in host1.exec(SWARMCTL, "status").out, timeout=120)
 
 
 def test_the_tasks_that_fit_a_small_network_run_on_all_hosts(lab, host1):
@@ -227,8 +228,9 @@ socket.socket(type=socket.SOCK_DGRAM).sendto(bytes.fromhex(sys.argv[2]), (sys.ar
 """
 
 
+@pytest.mark.ends_lab
 def test_a_query_during_a_restart_of_the_agent_waits_in_its_socket(lab, host1):
-    """The restart pauses between the two processes. The host may be declared down meanwhile, so this test is last."""
+    """The restart pauses between the two processes. The host may be declared down meanwhile."""
     host2, unit = lab.host("host2"), "/run/systemd/system/swarm-agent.service.d"
     gateway = host2.engine("network inspect front").json[0]["IPAM"]["Config"][0]["Gateway"]
     pid = host2.engine("inspect", "--format", "{{.State.Pid}}", *task_containers(host2, "web")).out

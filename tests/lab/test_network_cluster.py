@@ -126,17 +126,6 @@ def test_a_host_mode_port_is_exclusive_and_open_only_on_the_tasks_host(lab: Lab,
         host1.docker("service rm own second", check=False)
 
 
-def test_a_published_port_changes_during_an_update(lab: Lab, host1: Host) -> None:
-    change = ["--publish-rm", f"{WEB}:80", "--publish-add", f"published={MOVED},target=80"]
-    host1.docker("service", "update", *change, "--update-monitor", "100ms", "web", timeout=120)
-    eventually(lambda: all(http(host, MOVED) for host in lab) and not any(http(host, WEB) for host in lab))
-    host1.docker("service create --name next --replicas 1 --detach whoami")
-    host1.docker("service", "update", "--detach", "--publish-add", f"{WEB}:80", "next")  # the port is free again
-    eventually(lambda: all(http(host, WEB) for host in lab))
-    host1.docker("service rm next")
-    eventually(lambda: not any(host.engine("ps -aq --filter name=next").out for host in lab))
-
-
 def test_external_damage_is_repaired_and_logged(lab: Lab, host1: Host) -> None:
     [network] = host1.docker("network inspect front").json
     vxlan = f"swv-{network['Id'][:11]}"
@@ -247,3 +236,15 @@ def test_a_network_with_ipv6_has_addresses_names_and_vips_of_both_families(lab: 
     finally:
         host1.docker("service", "rm", "six", "rr")
         eventually(lambda: not host1.docker("network", "rm", "dual", check=False).code or None)
+
+
+@pytest.mark.ends_lab
+def test_a_published_port_changes_during_an_update(lab: Lab, host1: Host) -> None:
+    change = ["--publish-rm", f"{WEB}:80", "--publish-add", f"published={MOVED},target=80"]
+    host1.docker("service", "update", *change, "--update-monitor", "100ms", "web", timeout=120)
+    eventually(lambda: all(http(host, MOVED) for host in lab) and not any(http(host, WEB) for host in lab))
+    host1.docker("service create --name next --replicas 1 --detach whoami")
+    host1.docker("service", "update", "--detach", "--publish-add", f"{WEB}:80", "next")  # the port is free again
+    eventually(lambda: all(http(host, WEB) for host in lab))
+    host1.docker("service rm next")
+    eventually(lambda: not any(host.engine("ps -aq --filter name=next").out for host in lab))

@@ -68,6 +68,7 @@ def test_systemd_networkd_keeps_our_routing_rules(third: Host) -> None:
         third.exec("ip rule del priority 900", check=False)
 
 
+@pytest.mark.ends_lab
 def test_a_host_that_reaches_no_manager_frees_itself_and_leaves_nothing_behind(lab: Lab, third: Host) -> None:
     eventually(lambda: SUBNET in third.exec("ip route").out)
     lab.cut("host3")

@@ -144,6 +144,7 @@ def test_a_version_that_never_listens_on_the_routed_port_is_rolled_back(site, op
     assert status(site, "gunicorn") == 200
 
 
+@pytest.mark.ends_lab
 def test_a_version_that_starts_slowly_takes_over_when_it_listens(site):
     (old,) = running(site.first, "node")
     slow = json.dumps(f"sh -c 'until test -e go; do sleep 0.2; done; exec {COMMANDS['node']}'")

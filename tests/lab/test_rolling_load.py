@@ -99,7 +99,7 @@ def test_servers_that_exit_immediately_lose_no_request(lab: Lab, host1: Host) ->
     with load(lab, keep_alive=False) as found:
         host1.docker("service update --force --update-order stop-first web", timeout=120)
         host1.docker("service scale web=3", timeout=120)
-    host1.docker(f"service scale web={REPLICAS}", timeout=120)
+    host1.docker(f"service update --env-rm STOP --replicas {REPLICAS} web", timeout=120)
     assert_nothing_lost(found)
 
 

@@ -40,13 +40,14 @@ def chrome() -> Iterator[Browser]:
         yield running
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def page(host1: Host, chrome: Browser) -> Iterator[Page]:
     """The start page, signed in as a user who may change the cluster."""
     with served(host1) as address:
         page = opened(chrome, address)
         yield page
         assert not page.faults  # type: ignore[attr-defined]
+        page.close()
 
 
 def show(page: Page, address: str) -> None:
@@ -80,6 +81,7 @@ def test_the_first_screen_shows_what_runs_and_where(page: Page) -> None:
 
 
 def test_logs_stream_live_and_cluster_text_is_escaped(page: Page) -> None:
+    show(page, "services/chatty")
     log = page.get_by_role("log")
     expect(log.get_by_text(f"tick {SCRIPT}").nth(2)).to_be_visible()
     page.get_by_label("Filter log lines").fill("nothing like this")
@@ -92,16 +94,15 @@ def test_logs_of_several_tasks_are_sorted_and_resume_after_the_newest_line(page:
     """Each task's past lines arrive as one block. The route fixes their order, which is a race on real hosts."""
     lines = [f"1970-01-01T00:00:0{second}.000000000Z task=any line{second}\n".encode() for second in (1, 3, 2)]
     body = b"".join(b"\1\0\0\0" + len(line).to_bytes(4) + line for line in lines)
-    before = page.url
     page.route(re.compile("/logs.*tail="), lambda route: route.fulfill(body=body), times=1)
     with page.expect_request(re.compile("/logs.*since=")) as resumed:
         show(page, "services/web")
         expect(page.get_by_role("log").locator("span")).to_have_text(["line1", "line2", "line3"])
     assert resumed.value.url.endswith("since=3.000000001")
-    page.goto(before)
 
 
 def test_a_shell_opens_in_a_task(page: Page) -> None:
+    show(page, "services/chatty")
     page.get_by_role("button", name="Shell").click()
     terminal = page.frame_locator("iframe")
     expect(terminal.get_by_role("status")).to_be_empty()
@@ -127,6 +128,7 @@ def test_a_deployment_is_scaled_watched_paused_and_rolled_back(page: Page, host1
     confirm(page, "Roll back", "docker service rollback web")
     expect(update).to_be_hidden()
     assert "rollback completed" in host1.docker("service inspect web").out
+    host1.docker("service scale web=3")
 
 
 def test_a_host_is_drained_and_activated(page: Page, host1: Host) -> None:
@@ -213,6 +215,7 @@ def test_a_token_signs_in_until_it_expires(host1: Host, chrome: Browser) -> None
         host1.exec("systemctl stop sign-in")
 
 
+@pytest.mark.ends_lab
 def test_a_lost_host_and_a_new_leader_are_shown_live(page: Page, lab: Lab, host1: Host) -> None:
     show(page, "")
     lab.host("host3").kill()

@@ -98,10 +98,11 @@ def test_a_route_is_shown_with_its_certificate_and_its_requests(page, host1, rou
 
 def test_the_first_screen_says_why_a_route_does_not_work(page, host1):
     show(page, "")
-    host1.docker("service scale --detach shop=0")
-    expect(page.locator(".problems li", has_text="shop.test")).to_contain_text("service shop has no running task")
-    host1.docker("service rm shop")
-    expect(page.locator(".problems li")).to_have_count(0)
+    host1.docker("service create --detach --name idle --replicas 0 --label swarm.http.host=idle.test whoami")
+    problem = page.locator(".problems li", has_text="idle.test")
+    expect(problem).to_contain_text("service idle has no running task")
+    host1.docker("service rm idle")
+    expect(problem).to_have_count(0)
 
 
 def test_a_volume_is_shown_with_its_owner_and_a_failed_backup_on_the_first_screen(page, host1):
@@ -120,6 +121,7 @@ def test_a_volume_is_shown_with_its_owner_and_a_failed_backup_on_the_first_scree
     host1.docker("service rm db")
 
 
+@pytest.mark.ends_lab
 def test_a_drain_warns_about_unmanaged_data_and_the_first_screen_reports_it(page, host1):
     home = with_volume(host1, "cache")
     show(page, f"hosts/{home}")

@@ -132,11 +132,11 @@ def socket_pair() -> tuple[socket.socket, socket.socket]:
 async def pump(remote: WebSocket, sock: socket.socket) -> None:
     """Copy bytes both ways until both directions have ended or either side is gone. Then close both."""
     sock.setblocking(False)
-    line = remote.get_extra_info("socket")
+    line = remote.get_extra_info("socket")  # a closed TLS transport raises AttributeError, so ask only now
     write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
     try:
         results = await race(
-            _out(remote, sock, write_closed), _in(remote, sock, write_closed), until_dead(line, DEAD_AFTER)
+            _out(remote, line, sock, write_closed), _in(remote, sock, write_closed), until_dead(line, DEAD_AFTER)
         )
     finally:
         sock.close()
@@ -147,7 +147,7 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
             raise result
 
 
-async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
+async def _out(remote: WebSocket, line: socket.socket | None, sock: socket.socket, write_closed: asyncio.Event) -> None:
     """Copy from the socket to the remote. Returns when both directions have ended."""
     with contextlib.suppress(ConnectionError):  # the peer closed with unread data; everything it sent has arrived
         while data := await asyncio.get_running_loop().sock_recv(sock, CHUNK):
@@ -155,7 +155,7 @@ async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Eve
     await remote.send_bytes(b"")
     if not hung_up(sock):
         await write_closed.wait()
-    await until_sent(remote.get_extra_info("socket"))  # closing has a time limit, and a slow reader has none
+    await until_sent(line)  # closing has a time limit, and a slow reader has none
 
 
 async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:

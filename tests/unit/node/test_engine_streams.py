@@ -7,6 +7,7 @@ import datetime
 import socket
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import aiohttp
 import pytest
@@ -118,6 +119,23 @@ async def test_the_leader_reaches_a_workers_engine_and_each_direction_closes_sep
     world.member("w1")
     async with engine(world, "w1", echo):
         assert await talk(await world.server.streams.open("w1"), b"hello") == b"HELLO"
+
+
+async def test_a_node_that_closes_together_with_its_last_message_causes_no_error(world, caplog):
+    asked = asyncio.Queue()
+    world.members["w1"] = Mock(EngineStreams, serve=lambda message, _: asked.put_nowait(message))
+    opening = asyncio.create_task(world.server.streams.open("w1"))
+    url = f"https://{world.address}/v1/stream/{(await asked.get()).id}"
+    async with aiohttp.ClientSession() as http:
+        node = await http.ws_connect(url, ssl=world.context("w1", "worker"))
+        answer = asyncio.create_task(talk(await opening, b""))
+        assert await node.receive_bytes() == b""
+        await node.send_bytes(b"")
+        await node.send_frame(b"", aiohttp.WSMsgType.CLOSE)
+        node._conn.transport.close()  # ends TLS without waiting for the answer
+        assert await answer == b""
+    await world.server.stop()
+    assert "Traceback" not in caplog.text
 
 
 async def test_a_follower_reaches_a_workers_engine_through_the_leader(world):

@@ -109,8 +109,9 @@ def nothing_else_changes(team):
     yield
     for caller in team.callers.values():
         caller.close()  # the agent may end an idle connection
-    team.admin.send("DELETE", IDLE)
-    eventually(lambda: "remove" not in [task["DesiredState"] for task in team.admin.get("/tasks")])
+    if (idle := team.admin.send("GET", IDLE)).ok:
+        team.admin.send("DELETE", IDLE)
+        eventually(lambda: idle.json["ID"] not in [task["ServiceID"] for task in team.admin.get("/tasks")])
     assert state() == before
 
 

@@ -57,7 +57,8 @@ class Recorder:
             self._write(report, 0.0)
 
     def _write(self, report: pytest.TestReport | pytest.CollectReport, seconds: float) -> None:
-        reason = report.longrepr[2].removeprefix("Skipped: ") if isinstance(report.longrepr, tuple) else ""
+        details = report.longrepr
+        reason = details[2].removeprefix("Skipped: ") if isinstance(details, tuple) else report.longreprtext
         line = {"test": report.nodeid, "outcome": report.outcome, "seconds": round(seconds, 3), "reason": reason}
         with self._file.open("a") as file:
             file.write(json.dumps(line) + "\n")

@@ -29,7 +29,7 @@ OUTCOMES = ("passed", "skipped", "failed")
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """The set-up, call or teardown of a test. `reason` says why it was skipped."""
+    """The set-up, call or teardown of a test. `reason` says why it was skipped, or how it failed."""
 
     test: str
     outcome: str

@@ -14,6 +14,7 @@ from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.manager.backups import survivors
 from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.model import times
 from swarm_agent.model.objects import AgentDescription, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND
@@ -116,8 +117,15 @@ class BackupCluster:
             assert time.monotonic() < deadline, self.bench.state()
             await asyncio.sleep(0.02)
 
+    async def leave_second_of_last_backup(self, name):
+        """Below level 5, backups have no numbers and sort by whole seconds. The quick restic can make two in one."""
+        state = self.bench.state(name)
+        if state and state.last and not state.last.number:
+            await self.until(lambda: times.now()[:19] != state.last.time[:19])
+
     async def settle(self, seconds=10, name="db"):
         """Let this time pass, and all copy jobs end."""
+        await self.leave_second_of_last_backup(name)
         await self.until(
             lambda: all(it.backups.repositories.found is not None for it in self.hosts.values() if it.backups)
         )
@@ -126,6 +134,7 @@ class BackupCluster:
             await self.until(lambda: self.bench.state(name).job is None)
 
     async def job(self, action, name="db", **request):
+        await self.leave_second_of_last_backup(name)
         started = await self.bench.call("POST", f"/swarm-agent/v1/volumes/{name}/{action}", request)
         await self.until(lambda: started["Job"] in [it.job for it in self.bench.state(name).outcomes])
         return self.bench.state(name).outcomes[0]

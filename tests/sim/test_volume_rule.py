@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator import rebalance
 from swarm_agent.manager.volumes import unmanaged
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_agent.model.specs import Global, ReplicatedJob, ServiceMode
+from swarm_agent.model.objects import Service
+from swarm_agent.model.specs import Global, Replicated, ReplicatedJob, ServiceMode
 
 from .volume_world import simulate
 
@@ -28,6 +30,20 @@ async def test_a_task_waits_for_its_lost_host(world):
         await world.remove_node(host)
     host.mend()
     await world.until(lambda: world.live("db")[0].id in host.containers)
+
+
+@simulated
+async def test_a_second_replica_waits_even_if_the_api_did_not_refuse_it(world):
+    host = await world.start("db", "data")
+
+    def scale_without_checks(tx):
+        (service,) = tx.all(Service)
+        two = ServiceMode(replicated=Replicated(replicas=2))
+        tx.update(replace(service, spec=replace(service.spec, mode=two)))
+
+    await world.store.update(scale_without_checks)
+    await world.until(lambda: "to allow several writers" in world.reason("db"))
+    assert world.running("db") == [host.name]
 
 
 @simulated

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the agent's archive: one tar.gz with the agent and its dependencies, for hosts without a package index.
+"""Builds the agent's archive: one tar.gz with the agent, swarmctl and their dependencies, for hosts without an index.
 
 It holds the contents of a virtual environment's site-packages, including bytecode. Hosts only unpack it. With wheels,
 each host would have to run pip and compile thousands of files.
@@ -32,21 +32,34 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 PLATFORMS = ("manylinux_2_34", "manylinux_2_28", "manylinux_2_17", "manylinux2014")
 PACKAGED = (".py", ".typed", ".html", ".js", ".css", ".svg", ".lua")
+NOT_ON_HOSTS = (
+    "client/swarm_cli/hosts/",
+    "client/swarm_cli/project/",
+    "client/swarm_client/compose/",
+    "client/swarm_client/project/",
+)
 LAYOUT = b"site-packages 1"  # part of the hash; change it when the archive layout changes
 SHIPPED = "archives.json"  # {"3.13/x86_64": {"archive": NAME, "sha256": HEX}, …}
 
 
-def sources() -> list[Path]:
-    """List the source files of the agent's wheel, in a fixed order."""
-    package = HERE / "swarm_agent"
-    return sorted(
-        [
-            HERE / "LICENSE",
-            HERE / "pyproject.toml",
-            HERE / "requirements.txt",
-            *(path for path in package.rglob("*") if path.suffix in PACKAGED),
-        ]
-    )
+def sources() -> dict[str, Path]:
+    """List the source files of the agent's wheel by their paths in a checkout, in a fixed order."""
+    # pip installs the client's packages beside ansible_collections/swarm/cluster/agent.
+    client = HERE.parent / "client" if (HERE.parent / "client").is_dir() else HERE.parents[3]
+    found = {f"agent/{name}": HERE / name for name in ("LICENSE", "pyproject.toml", "requirements.txt")}
+    packages = {
+        "agent/swarm_agent": HERE / "swarm_agent",
+        "client/swarm_cli": client / "swarm_cli",
+        "client/swarm_client": client / "swarm_client",
+    }
+    for place, package in packages.items():
+        if not package.is_dir():
+            raise SystemExit(f"{package} is missing; the agent's archive needs it")
+        for path in package.rglob("*"):
+            name = f"{place}/{path.relative_to(package)}"
+            if path.suffix in PACKAGED and not name.startswith(NOT_ON_HOSTS):
+                found[name] = path
+    return dict(sorted(found.items()))
 
 
 def digest(parts: list[bytes]) -> str:
@@ -135,7 +148,7 @@ def build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
 
 
 def _build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
-    content = [part for path in sources() for part in (str(path.relative_to(HERE)).encode(), path.read_bytes())]
+    content = [part for place, path in sources().items() for part in (place.encode(), path.read_bytes())]
     name = f"swarm-agent-{digest([*content, python.encode(), machine.encode(), LAYOUT])}"
     archive = cache / f"{name}.tar.gz"
     if archive.exists():
@@ -143,8 +156,8 @@ def _build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
     needed = dependencies(cache, python, machine)
     with tempfile.TemporaryDirectory(dir=cache) as scratch:
         copy, tree = Path(scratch) / "agent", Path(scratch) / "tree"
-        for path in sources():
-            target = copy / path.relative_to(HERE)
+        for place, path in sources().items():
+            target = Path(scratch) / place
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(path.read_bytes())
         pip("wheel", "--quiet", "--no-deps", "--wheel-dir", scratch, str(copy))

@@ -19,14 +19,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(ROOT / folder) for folder in ("agent", "controller", "collections")]
+sys.path[:0] = [str(ROOT / folder) for folder in ("agent", "client", "collections")]
 
-from swarm_agent.cli.main import build_parser as swarmctl_parser  # noqa: E402
 from swarm_agent.identity import settings  # noqa: E402
 from swarm_cli.cluster_verbs import ON_HOSTS_ONLY  # noqa: E402
 from swarm_cli.groups import UNLISTED, grouped  # noqa: E402
 from swarm_cli.main import DESCRIPTION  # noqa: E402
 from swarm_cli.main import parser as swarm_parser  # noqa: E402
+from swarm_cli.swarmctl import build_parser as swarmctl_parser  # noqa: E402
 
 WRITTEN = "Written by `docs/commands.py`; do not edit it."
 SWARM = """Its guides are [install](../how-to/install.md), [deploy](../how-to/deploy.md) and

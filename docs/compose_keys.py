@@ -6,15 +6,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.keys import FILE, SERVICE
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.shapes import (
-    Fields,
-    Items,
-    Key,
-    KeySupport,
-    Names,
-    Shape,
-)
+from swarm_client.compose.keys import FILE, SERVICE
+from swarm_client.compose.shapes import Fields, Items, Key, KeySupport, Names, Shape
 
 PAGE = Path(__file__).resolve().parent / "reference" / "compose-keys.md"
 HEAD = """\

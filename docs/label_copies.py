@@ -13,7 +13,7 @@ from swarm_agent.model.label import label_rules
 from swarm_agent.model.label.label_rules import Label
 from swarm_agent.model.label.label_table import TABLE
 
-FOLDER = Path(__file__).resolve().parents[1] / "collections/swarm/cluster/plugins/module_utils"
+FOLDER = Path(__file__).resolve().parents[1] / "collections/swarm/cluster/plugins/module_utils/swarm_client/rules"
 HEAD = """\
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
@@ -25,7 +25,7 @@ TABLE_TEXT = '''\
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Label, LabelTable, Place
+from .label_rules import Label, LabelTable, Place
 
 _ROWS = (
 {rows})

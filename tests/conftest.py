@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import admission, durations, sharing
+from tests import admission, durations, one_library, sharing
 from tests.suites import SUITES, suite_of
+
+one_library.install()
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:

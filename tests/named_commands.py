@@ -16,11 +16,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
-from swarm_agent.cli.main import build_parser
-from swarm_agent.cli.verbs import verbs_of
 from swarm_cli.arguments import below, merge_shared
 from swarm_cli.cluster_verbs import ON_HOSTS_ONLY
 from swarm_cli.main import parser as swarm_parser
+from swarm_cli.swarmctl import build_parser
+from swarm_cli.verbs import verbs_of
 
 ROOT = Path(__file__).resolve().parents[1]
 LEFT_OUT = ("tests", "*/tests/*", "molecule", "CHANGELOG.md", "*/gateway/static/*", "*.json")

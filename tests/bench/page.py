@@ -41,7 +41,7 @@ def served(checkout: Path, services: int) -> Iterator[Iterator[str]]:
     """Serve the page of a simulated cluster. Yields an iterator of addresses; each address works only once."""
     hosts = max(3, services * 3 // TASKS_PER_HOST)
     options = [f"--services={services}", f"--hosts={hosts}", "--failures=0", "--port=0"]
-    environment = {**os.environ, "PYTHONPATH": str(checkout / "agent"), "PYTHONUNBUFFERED": "1"}
+    environment = {**os.environ, "PYTHONPATH": f"{checkout}/agent:{checkout}/client", "PYTHONUNBUFFERED": "1"}
     command = [sys.executable, "-m", "tests.simulated_page", *options]
     server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment, cwd=checkout)
     try:

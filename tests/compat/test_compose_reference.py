@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.keys import FILE, SERVICE
 
+from swarm_client.compose.keys import FILE, SERVICE
 from tests.support import programs
 from tests.support.compose_reference import differences, ours, theirs
 

@@ -4,9 +4,9 @@ import contextlib
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import UnixConnection
-from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import KeyTunnel
 
+from swarm_client.api.client import UnixConnection
+from swarm_client.transport.tunnel import KeyTunnel
 from tests.support import deploying
 from tests.support.clusterkit import nodes
 from tests.support.labkit import run

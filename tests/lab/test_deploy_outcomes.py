@@ -162,7 +162,7 @@ def test_a_project_that_the_command_of_0_5_deployed_keeps_its_tasks(manager, pro
     old.write("app/Dockerfile", "FROM alpine\nRUN touch /old")
     old.write("conf/a", "a")
     release = Checkout.of("57f1fcbc", tmp_path_factory.mktemp("release")).folder
-    old.deploy(PYTHONPATH=f"{release / 'controller'}:{release / 'collections'}")
+    old.deploy(PYTHONPATH=f"{release / 'controller'}:{release / 'collections'}:{release / 'agent'}")
     tasks = sorted(manager.docker("stack ps -q old").lines)
     assert {line for line in old.deploy().splitlines() if line.startswith(("+", "-"))} == {
         "+     labels: swarm.task.compose=true"

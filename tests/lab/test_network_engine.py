@@ -106,7 +106,7 @@ def host() -> Iterator[EngineHost]:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
-            env={"PYTHONPATH": str(ROOT / "agent"), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
+            env={"PYTHONPATH": f"{ROOT}/agent:{ROOT}/client", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
         )
         yield EngineHost(engine, agent, servers)
     finally:

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from playwright.sync_api import Browser, Page, expect
 
+from swarm_client.api.client import Client
 from tests.support.browserkit import PATIENCE, browser, opened, served
 from tests.support.clusterkit import BRIEFLY, cluster, running, tasks
 from tests.support.labkit import Host, Lab

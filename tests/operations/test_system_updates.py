@@ -10,10 +10,10 @@ import json
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, ClientError
-from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import Tunnel
 from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE
 
+from swarm_client.api.client import SOCKET, ClientError
+from swarm_client.transport.tunnel import Tunnel
 from tests.support.clusterkit import nodes
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import Played, play

@@ -107,7 +107,9 @@ def commands(tree: Path) -> Iterator[str]:
 
 def run_in(tree: Path, *arguments: str | Path) -> list[str]:
     """Run Python with the tree's packages, and return the lines that it prints."""
-    path = os.pathsep.join(str(tree / folder) for folder in ("agent", "collections", "controller", DEPENDENCIES))
+    path = os.pathsep.join(
+        str(tree / folder) for folder in ("agent", "client", "collections", "controller", DEPENDENCIES)
+    )
     command = [sys.executable, *map(str, arguments)]
     environment = {**os.environ, "PYTHONPATH": path}
     return subprocess.check_output(command, cwd=tree, env=environment, text=True).splitlines()
@@ -126,7 +128,12 @@ def routes(tree: Path) -> Iterator[str]:
 
 def labels(tree: Path) -> Iterator[str]:
     """Labels and driver options in the agent and the collection, and the environment variables of the commands."""
-    sources = files(tree, "agent/swarm_agent/**/*.py", "collections/swarm/cluster/plugins/module_utils/*.py")
+    sources = files(
+        tree,
+        "agent/swarm_agent/**/*.py",
+        "client/swarm_cli/cluster/*.py",
+        "collections/swarm/cluster/plugins/module_utils/**/*.py",
+    )
     nodes = list(syntax(sources))
     calls = [node for node in nodes if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "getLogger"]
     loggers = {id(argument) for call in calls for argument in call.args}

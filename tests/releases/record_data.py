@@ -64,8 +64,10 @@ def path_on(host, path):
     return Path(*host.socket().parts[:4], path.lstrip("/"))
 
 
-def program(module):
-    return f"env PYTHONPATH={HOME} SWARMCTL_PASSPHRASE='{PASSPHRASE}' python3 -c 'import {module} as m; m.main()'"
+def program(name):
+    """The command that runs a program of the release, wherever that release has its code."""
+    script = f'from importlib.metadata import distribution; distribution("swarm-agent").entry_points["{name}"].load()()'
+    return f"env PYTHONPATH={HOME} SWARMCTL_PASSPHRASE='{PASSPHRASE}' python3 -c '{script}'"
 
 
 @contextlib.contextmanager
@@ -82,7 +84,7 @@ def released_agent(host, archive):
 
 
 def start(host):
-    host.exec(f"systemd-run --collect --unit recorded-agent {program('swarm_agent.daemon')}")
+    host.exec(f"systemd-run --collect --unit recorded-agent {program('swarm-agent')}")
     eventually(lambda: host.docker("version", check=False).code == 0, timeout=60)
 
 
@@ -106,7 +108,7 @@ def fill(manager, worker):
     for service in OTHERS:
         manager.docker(f"service create --detach {service}")
     worker.docker("run --detach --name plain --network back alpine sleep 1d")
-    manager.exec(f"{program('swarm_agent.cli.main')} ui token create reader", check=False)  # 0.3 has no page
+    manager.exec(f"{program('swarmctl')} ui token create reader", check=False)  # 0.3 has no page
     state = "service inspect --format {{.UpdateStatus.State}} web"
     eventually(lambda: manager.docker(state, check=False).out == "completed", timeout=120)
     eventually(lambda: len(running(manager, "everywhere")) == 2, timeout=120)
@@ -117,7 +119,7 @@ def add_volume_and_route(manager):
     manager.docker(LEDGER, timeout=120)
     manager.docker("service update --detach --constraint-rm node.role==worker ledger")
     for command in (f"volume move ledger {manager.name}", "volume backup ledger", "route renew ledger.test"):
-        manager.exec(f"{program('swarm_agent.cli.main')} {command}", timeout=240)
+        manager.exec(f"{program('swarmctl')} {command}", timeout=240)
     eventually(lambda: running(manager, "ledger"), timeout=120)
 
 
@@ -151,14 +153,14 @@ def add_access_key(manager):
 
 def add_receiver(manager):
     """A heartbeat that fails, so that its receiver is stored. Releases before 0.6 lack the command."""
-    notify = f"{program('swarm_agent.cli.main')} notify"
+    notify = f"{program('swarmctl')} notify"
     if manager.exec(f"{notify} set -", stdin="heartbeat=http://127.0.0.1:9/", check=False).code == 0:
         eventually(lambda: "refused" in manager.exec(f"{notify} ls").out)
 
 
 def add_state_backup(manager):
     """A state backup in the repository that the hosts keep. Releases before 0.6 lack the command."""
-    state = f"{program('swarm_agent.cli.main')} state"
+    state = f"{program('swarmctl')} state"
     if manager.exec(f"{state} --help", check=False).code == 0:
         manager.docker("secret create state-password -", stdin=PASSPHRASE)
         manager.exec(f"{state} set --repository cluster --password state-password", timeout=240)
@@ -166,14 +168,14 @@ def add_state_backup(manager):
 
 def add_proof(manager):
     """A proof of the volume's backup. Releases before 0.7 lack the command."""
-    verify = f"{program('swarm_agent.cli.main')} volume verify"
+    verify = f"{program('swarmctl')} volume verify"
     if manager.exec(f"{verify} --help", check=False).code == 0:
         manager.exec(f"{verify} ledger", timeout=240)
 
 
 def add_offsite_copy(manager, stack):
     """A copy on an S3 server that runs until `stack` closes. Releases before 0.7 lack the command."""
-    offsite = f"{program('swarm_agent.cli.main')} offsite"
+    offsite = f"{program('swarmctl')} offsite"
     if manager.exec(f"{offsite} --help", check=False).code == 0:
         url = stack.enter_context(s3.server(manager))
         manager.exec(f"{offsite} set s3:{url}/offsite --keys-file -", stdin=s3.KEYS, timeout=240)
@@ -190,7 +192,7 @@ def backup(manager):
         return [api(manager, "swarm"), *(one for path in LISTS for one in api(manager, path))]
 
     before = objects()
-    manager.exec(f"rm -f {HOME}/backup; {program('swarm_agent.cli.main')} snapshot save {HOME}/backup")
+    manager.exec(f"rm -f {HOME}/backup; {program('swarmctl')} snapshot save {HOME}/backup")
     return before if objects() == before else None
 
 

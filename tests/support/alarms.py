@@ -7,9 +7,9 @@ import threading
 import time
 from dataclasses import dataclass
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
 
+from swarm_client.api.client import Client, ClientError
 from tests.support.records import SAVED
 
 MINUTE = 60

@@ -50,8 +50,8 @@ def trust(home: Path, root: str) -> None:
 @contextlib.contextmanager
 def served(host: Host, *options: str) -> Iterator[str]:
     """Run `swarmctl ui` against this host's agent and yield the page's single-use URL."""
-    command = [sys.executable, "-m", "swarm_agent.cli.main", "--socket", str(host.socket()), "ui", "--port=0", *options]
-    environment = {**os.environ, "PYTHONPATH": str(ROOT / "agent"), "PYTHONUNBUFFERED": "1"}
+    command = [sys.executable, "-m", "swarm_cli.swarmctl", "--socket", str(host.socket()), "ui", "--port=0", *options]
+    environment = {**os.environ, "PYTHONPATH": f"{ROOT}/agent:{ROOT}/client", "PYTHONUNBUFFERED": "1"}
     gateway = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment)
     try:
         assert gateway.stdout is not None

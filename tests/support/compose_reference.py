@@ -9,11 +9,11 @@ import os
 import posixpath
 import subprocess
 
-from ansible_collections.swarm.cluster.plugins.module_utils.values import duration, size
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load, with_context
+from swarm_client.compose.finding import completed
+from swarm_client.compose.nodes import ComposeError, Findings
+from swarm_client.compose.objects import Objects
+from swarm_client.compose.project import Request, load, with_context
+from swarm_client.rules.values import duration, size
 
 PAIRS = ("environment", "labels", "args", "sysctls", "options", "driver_opts", "annotations")
 DURATIONS = ("interval", "timeout", "start_period", "start_interval", "stop_grace_period", "delay", "monitor", "window")

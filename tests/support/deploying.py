@@ -22,7 +22,7 @@ def shop(folder):
 def environment(**more):
     """Return the variables of a user who has this checkout's command and no Docker settings."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("DOCKER_", "COMPOSE_"))}
-    return {**inherited, "PYTHONPATH": f"{ROOT / 'controller'}:{ROOT / 'collections'}", **more}
+    return {**inherited, "PYTHONPATH": f"{ROOT / 'client'}:{ROOT / 'collections'}", **more}
 
 
 def start(project, variables, *arguments):

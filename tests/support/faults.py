@@ -7,8 +7,7 @@ import itertools
 import time
 from contextlib import closing, contextmanager
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
-
+from swarm_client.api.client import Client, ClientError
 from tests.support import excuses, failures
 from tests.support.alarms import MINUTE, Cause, of_checks, problems
 from tests.support.records import SITE, Site

@@ -22,7 +22,7 @@ UID = 200_000 + os.getpid()  # no account and no parallel run has it
 COMMIT = "git add --all && git -c user.name=Test -c user.email=test@example.com commit --quiet --message Change"
 PATIENCE = 600  # seconds for one command on a busy machine
 PIPX = "pipx==1.7.1"  # as in Debian 13
-_PACKAGED = ("pyproject.toml", "LICENSE", "README.md", "agent", "collections", "controller", "playbooks", "roles")
+_PACKAGED = ("pyproject.toml", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles")
 _ALSO_CLONED = ("monitoring", "examples")
 
 

@@ -346,7 +346,7 @@ class Bed:
             stdout=subprocess.PIPE,
             text=True,
             env={
-                "PYTHONPATH": str((self.tree or ROOT) / "agent"),
+                "PYTHONPATH": f"{self.tree or ROOT}/agent:{ROOT}/client",
                 "DBUS_SYSTEM_BUS_ADDRESS": f"unix:path={self.folder}/{name}.bus",
                 "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
                 "PATIENCE": str(PATIENCE),

@@ -28,7 +28,7 @@ from tests.support.network_bed import previous_release
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / ".cache" / "kernel"  # `lab down` removes .lab
 NEEDED = ("swarm-agent", "pytest", "pytest-asyncio", "pytest-timeout", "hypothesis", "scapy")
-TREE = ("agent", "tests", "pyproject.toml")
+TREE = ("agent", "client", "collections", "tests", "pyproject.toml")
 TESTS = (
     "kernel/host_wide.py",
     "kernel/build_slice.py",
@@ -113,7 +113,7 @@ def main(arguments: list[str]) -> int:
         # The conftest is for tests with lab hosts and would need Ansible.
         options = "--noconftest -p tests.support.bed_fixture -p no:cacheprovider -o timeout=0"
         pytest = f"timeout {MINUTES * 60} python3 -m pytest {options}"
-        settings = f"PYTHONPATH=/root/tree/agent PATIENCE={PATIENCE}"
+        settings = f"PYTHONPATH=/root/tree/agent:/root/tree/client PATIENCE={PATIENCE}"
         command = f"cd /root/tree && uname -r && {settings} {pytest} {shlex.join(chosen)}"
         return subprocess.run(ssh(command), check=False).returncode
     finally:

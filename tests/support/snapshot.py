@@ -19,7 +19,7 @@ from tests.support.playbooks import play
 
 REPOSITORY = "swarmlab/snapshot"
 SOURCES = (
-    *("agent", "collections/swarm/cluster", "playbooks", "roles", "site.yml", "ansible.cfg"),
+    *("agent", "client/swarm_cli", "collections/swarm/cluster", "playbooks", "roles", "site.yml", "ansible.cfg"),
     *("tests/support/images", "tests/support/tiny.py", "tests/support/quick_restic.py", "tests/support/snapshot.py"),
 )
 # A commit leaves volumes out. The engine fills a new volume from the image's folder, so their files are copied there.

@@ -57,6 +57,7 @@ def next_version(folder: Path, host: Host) -> str:
     shutil.copytree(
         ROOT / "agent", folder / "agent", ignore=shutil.ignore_patterns("__pycache__", "*.egg-info", "build")
     )
+    (folder / "client").symlink_to(ROOT / "client")
     with (folder / "agent" / "swarm_agent" / "__init__.py").open("a") as file:
         file.write("\n# The next version.\n")
     done = subprocess.run(

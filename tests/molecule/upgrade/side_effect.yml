@@ -33,7 +33,7 @@
     # The copy module takes a second for each file.
     - name: Copy the sources
       ansible.builtin.command:
-        argv: [cp, -rLT, "{{ upgrade_root }}/agent", "{{ upgrade_copy }}"]
+        argv: [cp, -rL, "{{ upgrade_root }}/agent", "{{ upgrade_root }}/client", "{{ upgrade_copy | dirname }}"]
       changed_when: true
 
     - name: Modify the copied sources

@@ -14,13 +14,13 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from swarm_agent.background import end
-from swarm_agent.cli import main
-from swarm_agent.cli.client import Agent, CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_6, V0_7
 from swarm_agent.model.stack.access import AccessKey, ManagerLogin
 from swarm_agent.node import authorized_keys, ssh_login
 from swarm_agent.pki.ssh_keys import read_public_key
+from swarm_cli import swarmctl as main
+from swarm_cli.cluster.client import Agent, CommandError
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.collection.conftest import run_module

@@ -7,9 +7,9 @@ import pytest
 
 from swarm_agent.api import engine_queries
 from swarm_agent.node.checks.engine import HUNG
-from swarm_cli.endpoint import Endpoint
-from swarm_cli.manager import connect
-from swarm_cli.target import Target
+from swarm_client.transport.endpoint import Endpoint
+from swarm_client.transport.manager import connect
+from swarm_client.transport.target import Target
 from tests.unit.api.kit import open_door, raw_engine
 
 

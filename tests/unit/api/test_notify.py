@@ -11,13 +11,13 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from aiosmtpd.smtp import AuthResult
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import read_addresses
 from swarm_agent.model.objects import Secret
 from swarm_agent.notifications.messages import Notification
 from swarm_agent.notifications.sending import send
+from swarm_cli.cluster.client import CommandError
 from tests.support.mail import mail_server
 from tests.support.router_rig import certificate
 

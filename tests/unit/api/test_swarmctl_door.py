@@ -14,8 +14,6 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli.client import Agent, CommandError
-from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.manager.allocator.core import Allocator
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.orchestrator.rebalancer import Rebalancer
@@ -25,6 +23,8 @@ from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.view import Change
+from swarm_cli.cluster.client import Agent, CommandError
+from swarm_cli.swarmctl import build_parser, execute
 from tests.support.waiting import until
 
 from .kit import Door, make_node

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, NodeDescription, NodeStatus
 from swarm_agent.model.volume.volume_messages import Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
+from swarm_cli.cluster.client import CommandError
 
 from .test_swarmctl_door import ctl
 

@@ -4,8 +4,6 @@ import asyncio
 import base64
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import offsite as module_utils
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from msgspec.structs import replace
 
 from swarm_agent.api import offsite as api
@@ -22,6 +20,8 @@ from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.overview.volumes import VolumeRows
+from swarm_client.api.client import Client
+from swarm_client.operations import offsite as module_utils
 from tests.support.s3 import KEYS, SECRET_KEY
 from tests.unit.api.kit import Manager
 from tests.unit.backups.bench import HOUR, MINUTE, V1

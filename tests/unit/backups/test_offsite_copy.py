@@ -15,8 +15,6 @@ from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
 from swarm_agent.backups import repository_names, state_contents, state_files
 from swarm_agent.backups.errors import BackupError
-from swarm_agent.cli import main
-from swarm_agent.cli.client import Agent, CommandError
 from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import STATE, BackupState
@@ -25,6 +23,8 @@ from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.overview.offsite import problems
+from swarm_cli import swarmctl as main
+from swarm_cli.cluster.client import Agent, CommandError
 from tests.support import quick_restic, s3, sftp
 from tests.support.backup_hosts import BackupCluster
 from tests.support.volume_hosts import path_with_oldest_rsync

@@ -9,9 +9,6 @@ from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
-from swarm_agent.cli import backup_jobs
-from swarm_agent.cli.client import CommandError, console_for
-from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupState, OffsiteCopy
 from swarm_agent.model.backup.offsite import OFFSITE, Offsite
@@ -20,6 +17,9 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
+from swarm_cli.cluster import backup_jobs
+from swarm_cli.cluster.client import CommandError, console_for
+from swarm_cli.swarmctl import build_parser, execute
 from tests.unit.api.kit import Manager
 from tests.unit.backups.bench import HOUR, V1
 

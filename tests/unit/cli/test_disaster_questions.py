@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarm_cli import clusters
 from swarm_cli.hosts import host_keys, inventory, joining
 from swarm_cli.hosts.operation import Operation
 from swarm_cli.hosts.server import Server
 from swarm_cli.main import main
+from swarm_client.transport import clusters
 
 SERVERS = [Server(f"host{it}", f"127.0.0.{it}", "root", "1", True) for it in (1, 2)]
 PLAN = {"lines": ["Volume db gets a backup."], "refusals": [], "volumes": [], "variables": {}}

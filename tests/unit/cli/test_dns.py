@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli import network
-from swarm_agent.cli.client import Agent, CommandError
-from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.dns.service import DnsService
 from swarm_agent.identity.settings import Settings
+from swarm_cli.cluster import network
+from swarm_cli.cluster.client import Agent, CommandError
+from swarm_cli.swarmctl import build_parser, execute
 from tests.unit.dns.tables import NETWORKS, row
 from tests.unit.ports import free_port
 

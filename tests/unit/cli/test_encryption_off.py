@@ -8,9 +8,9 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli import encryption as command
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control.encryption import report
+from swarm_cli.cluster import encryption as command
+from swarm_cli.cluster.client import CommandError
 from tests.unit.control.test_encryption_setting import ON, PREPARED, node, store_with
 
 

@@ -5,11 +5,11 @@ import sys
 
 import pytest
 
-from swarm_agent.cli.main import main as swarmctl
-from swarm_agent.cli.table import TextTable
-from swarm_agent.cli.verbs import verbs_of
 from swarm_cli.groups import GROUPS, UNLISTED
 from swarm_cli.main import main, parser
+from swarm_cli.swarmctl import main as swarmctl
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import verbs_of
 
 
 def test_each_verb_is_in_one_group_or_unlisted():

@@ -11,11 +11,11 @@ from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import access_user
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
 from swarm_agent.model.stack.access import USER
 from swarm_agent.node import authorized_keys, ssh_login
-from swarm_cli import identity, target
+from swarm_client.api.client import ClientError
+from swarm_client.transport import identity, target
 
 A, B = "ssh://swarm-access@192.0.2.1", "ssh://swarm-access@192.0.2.2:2222"
 PRIVATE = "-----BEGIN OPENSSH PRIVATE KEY-----\nsecret\n-----END OPENSSH PRIVATE KEY-----\n"

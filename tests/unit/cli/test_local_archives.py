@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from swarm_agent.cli import local_archives
-from swarm_agent.cli.client import PIECE, CommandError
+from swarm_cli.cluster import local_archives
+from swarm_cli.cluster.client import PIECE, CommandError
 
 
 @pytest.fixture

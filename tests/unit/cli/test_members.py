@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.cli import network
-from swarm_agent.cli.client import CommandError, console_for
-from swarm_agent.cli.main import build_parser, execute
+from swarm_cli.cluster import network
+from swarm_cli.cluster.client import CommandError, console_for
+from swarm_cli.swarmctl import build_parser, execute
 
 USUAL = {
     "Incarnation": 1700000000000, "Since": 5.0, "Heard": 0.4, "VerdictIn": None, "Accusers": [], "Flaps": 0.0,

@@ -3,8 +3,8 @@
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli import network
-from swarm_agent.cli.client import CommandError
+from swarm_cli.cluster import network
+from swarm_cli.cluster.client import CommandError
 
 BACKEND = {
     "task_id": "abcdefabcdefabcdef", "service": "web", "slot": 2, "node_id": "n2", "host": "192.168.7.2",

@@ -4,10 +4,10 @@ import argparse
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
-from swarm_agent.cli.client import Agent
 from swarm_cli import cluster_verbs
+from swarm_cli.cluster.client import Agent
+from swarm_client.api.client import ClientError
 
 
 @pytest.fixture

@@ -6,9 +6,9 @@ import socket
 
 import pytest
 
-from swarm_cli import silence
-from swarm_cli.endpoint import Endpoint
 from swarm_cli.hosts import inventory
+from swarm_client.transport import silence
+from swarm_client.transport.endpoint import Endpoint
 from tests.support.waiting import eventually
 
 INVENTORY = """\

@@ -4,12 +4,12 @@ import argparse
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
-from swarm_cli import clusters
 from swarm_cli.hosts import inventory, restoring
 from swarm_cli.hosts.server import parse
 from swarm_cli.main import main
+from swarm_client.api.client import ClientError
+from swarm_client.transport import clusters
 
 S3, SERVER = "s3:http://127.0.0.1:1/backups", "root@127.0.0.1:1"
 

@@ -6,11 +6,10 @@ import shutil
 import socket
 from types import SimpleNamespace
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-
 from swarm_cli import ssh_addresses
-from swarm_cli.endpoint import Endpoint
-from swarm_cli.target import Target
+from swarm_client.api.client import ClientError
+from swarm_client.transport.endpoint import Endpoint
+from swarm_client.transport.target import Target
 
 
 def manager_at(target):

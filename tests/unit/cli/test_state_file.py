@@ -6,9 +6,9 @@ import threading
 
 import pytest
 
-from swarm_agent.cli.main import main
 from swarm_agent.model.objects import Cluster
 from swarm_agent.store import archive
+from swarm_cli.swarmctl import main
 from tests.memory_store import memory_store
 
 PASSPHRASE = "correct horse battery"

@@ -9,9 +9,9 @@ import threading
 import pytest
 
 from swarm_agent import __version__
-from swarm_agent.cli import cluster, image, network, top, ui
-from swarm_agent.cli.cluster import short_image
-from swarm_agent.cli.main import main
+from swarm_cli.cluster import cluster, image, network, top, ui
+from swarm_cli.cluster.cluster import short_image
+from swarm_cli.swarmctl import main
 
 NODE = {
     "Description": {"Hostname": "host1"},

@@ -17,11 +17,11 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.cli import top
-from swarm_agent.cli.client import console_for
-from swarm_agent.cli.main import build_parser, execute
-from swarm_agent.cli.screen import apply, screen
 from swarm_agent.model.objects import Node
+from swarm_cli.cluster import top
+from swarm_cli.cluster.client import console_for
+from swarm_cli.cluster.screen import apply, screen
+from swarm_cli.swarmctl import build_parser, execute
 from tests.unit.api.kit import Door, http_engine, open_door
 
 CODES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
@@ -108,7 +108,7 @@ async def test_top_updates_live_in_a_terminal(door: Door) -> None:
     terminal, side = pty.openpty()
     before = termios.tcgetattr(side)
     fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
-    command = [sys.executable, "-m", "swarm_agent.cli.main", "--socket", str(door.path), "top"]
+    command = [sys.executable, "-m", "swarm_cli.swarmctl", "--socket", str(door.path), "top"]
     environment = {**os.environ, "TERM": "xterm", "PYTHONPATH": os.pathsep.join(sys.path)}
     environment.pop("COLUMNS", None)
     process = await asyncio.create_subprocess_exec(*command, stdin=side, stdout=side, stderr=side, env=environment)

@@ -8,11 +8,11 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.cli import backup_jobs, volume_tasks, volume_watch
-from swarm_agent.cli.client import CommandError, console_for
-from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.model.base import encode
 from swarm_agent.model.volume.volume_api import CopyInfo, MoveInfo, VolumeInfo
+from swarm_cli.cluster import backup_jobs, volume_tasks, volume_watch
+from swarm_cli.cluster.client import CommandError, console_for
+from swarm_cli.swarmctl import build_parser, execute
 
 MOVE = MoveInfo(id="m", source="host1", target="host2", phase="prepare", size=2000)
 READY = VolumeInfo(name="db", state="ready", hostname="host1", size=2000, services=["pg"])

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.absence import LABEL
 from msgspec.structs import replace
 
 from swarm_agent.model.host.checks import DATA_PORT
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.model.specs import NodeSpec
+from swarm_client.operations.absence import LABEL
 from tests.unit.api.kit import Door
 from tests.unit.control.test_encryption_setting import node
 

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from ansible_collections.swarm.cluster.plugins.filter.planning import adoption_text
 from ansible_collections.swarm.cluster.plugins.module_utils import adoption
-from ansible_collections.swarm.cluster.plugins.module_utils.health import problems
 
+from swarm_client.resources.health import problems
 from tests.unit.api.kit import Door, http_engine, make_node, open_door
 
 from .conftest import Module, run_module

@@ -15,6 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home
 
 from agent import package
+from swarm_client.rules.hosts import NO_PYTHON
 
 ROOT = Path(__file__).resolve().parents[3]
 VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
@@ -181,7 +182,7 @@ def test_an_agent_without_its_python_says_so_and_is_installed_again(tmp_path: Pa
         (folder / "bin" / "python").write_text(successor)
         (folder / "bin" / "python").chmod(0o755)
     done = subprocess.run([folder / "bin" / "swarm-agent"], capture_output=True, text=True)
-    assert done.returncode == agent_python.EXIT_CODE and f"its Python {VERSION} is gone" in done.stderr
+    assert done.returncode == NO_PYTHON and f"its Python {VERSION} is gone" in done.stderr
     assert agent_python.problem(str(folder)) == done.stderr.strip() and not home.has("swarm-agent-1")
     home.install("swarm-agent-1", archive)
     assert home.has("swarm-agent-1")

@@ -2,13 +2,13 @@
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from ansible_collections.swarm.cluster.plugins.modules.swarm_agent import Found, plan
 
 from swarm_agent import activation
 from swarm_agent.api import listener
 from swarm_agent.identity.state import StateFolder
 from swarm_agent.pki import locking
+from swarm_client.api.client import Client
 
 RUNNING = Found("v1", installed=True, activated=True, enabled=True, active=True, socket_lost=False, stale_files=[])
 KEY = bytes(range(32))

@@ -4,11 +4,12 @@ import itertools
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, Status, Watch
-from ansible_collections.swarm.cluster.plugins.module_utils.repositories import limited_to
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.progress import FAILED, Status, Watch
+from swarm_client.resources.repositories import limited_to
 
 from .test_history import PATH, shop  # noqa: F401
 from .test_ownership import COMMIT, origin, sh

@@ -6,16 +6,6 @@ import random
 import time
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import (
-    backing_up,
-    backup_plans,
-    reading,
-    reviewing,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, READY, Status, Watch
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from msgspec.structs import replace
 
 from swarm_agent.backups import retention
@@ -31,6 +21,12 @@ from swarm_agent.model.objects import Node, NodeStatus, Secret, Service
 from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy import reading, reviewing
+from swarm_client.deploy.data import backing_up, backup_plans
+from swarm_client.deploy.progress import FAILED, READY, Status, Watch
 from tests.unit.collection.test_history import shop  # noqa: F401
 
 # ruff: noqa: F811

@@ -3,17 +3,17 @@
 from dataclasses import replace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Repeat
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.planning import make_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import Image
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError
 from msgspec.structs import replace as changed
 
 from swarm_agent.model.objects import Node, Service, Task, TaskStatus
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volumes import Volume, VolumeState
+from swarm_client.compose.nodes import ComposeError
+from swarm_client.deploy.changes import Repeat
+from swarm_client.deploy.desired import Desired, Options
+from swarm_client.deploy.plan.planning import make_plan
+from swarm_client.deploy.state import Image
 from tests.unit.api.kit import HttpEngine, make_node
 
 from .test_deploy_plan import EMPTY, deployed, planned

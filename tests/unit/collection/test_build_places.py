@@ -5,20 +5,20 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.constraints import meets
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import platforms
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.build_limit import limited
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BuildFailed
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.planning import make_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import Image, State
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import former_host
-from ansible_collections.swarm.cluster.plugins.plugin_utils.builder import LocalEngine
 
 from swarm_agent.management.engine_streams import unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.constraints import node_satisfies
+from swarm_client.api.client import ApiError, ClientError
+from swarm_client.deploy.data.storage import former_host
+from swarm_client.deploy.desired import Desired, Options
+from swarm_client.deploy.image import platforms
+from swarm_client.deploy.image.build_limit import limited
+from swarm_client.deploy.image.images import BuildFailed
+from swarm_client.deploy.plan.planning import make_plan
+from swarm_client.deploy.state import Image, State
+from swarm_client.project.builder import LocalEngine
+from swarm_client.resources.constraints import meets
 from tests.unit.api.kit import make_node
 from tests.unit.collection.test_history import shop  # noqa: F401
 

@@ -12,9 +12,6 @@ import subprocess
 import time
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import reading
-from ansible_collections.swarm.cluster.plugins.plugin_utils.builder import LocalEngine
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.build_context import Context
 
 from swarm_agent.images.archive import EngineArchive
 from swarm_agent.images.sharing import ImageSharing
@@ -22,6 +19,9 @@ from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.model import limits
 from swarm_cli.main import main
 from swarm_cli.project import deploy as deploy_verb
+from swarm_client.compose.build_context import Context
+from swarm_client.deploy import reading
+from swarm_client.project.builder import LocalEngine
 from tests.support import private_engine
 from tests.unit.api.keyed_kit import API, open_keyed, service
 from tests.unit.api.kit import NODE_ID, make_node, open_door

@@ -8,15 +8,15 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.contexts import Context
-from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import login_of
 
 import swarm_agent
-from swarm_cli import clusters
 from swarm_cli.arguments import merge_shared
 from swarm_cli.main import main, parser
-from swarm_cli.target import find_target
+from swarm_client.api.client import ClientError
+from swarm_client.transport import clusters
+from swarm_client.transport.target import find_target
+from swarm_client.transport.tunnel import login_of
 from tests.support.deploying import environment
 
 ROOT = Path(__file__).parents[3]

@@ -5,13 +5,16 @@ import re
 import textwrap
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.stack import full_params
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.build_context import is_excluded, rules_of
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.variables import substitute
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.build_context import (
+    is_excluded,
+    rules_of,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import completed
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.variables import substitute
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import full_params
 
 DECLARED = """
 volumes: {data: , other: {external: true}}

@@ -1,11 +1,12 @@
 """The Compose reader gives each label of ours its effect, or says why it has none."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Place
-from ansible_collections.swarm.cluster.plugins.module_utils.label_table import TABLE
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+
+from swarm_client.compose.nodes import ComposeError, Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
 
 BOTH_MODES = pytest.mark.parametrize("stack_file", [False, True])
 NAMING_FOLDERS = {f"swarm.volumes.{it}" for it in ("data", "content", "merged", "send")}

@@ -1,9 +1,9 @@
 """The engine copies beneath a tmpfs without a word, so `swarm cp` must refuse. Real copies are in tests/lab."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
 from swarm_cli.project.cp_mounts import check_source, check_target
+from swarm_client.api.client import ClientError
 
 TASK = {
     "Spec": {

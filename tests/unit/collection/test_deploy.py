@@ -11,24 +11,16 @@ import sys
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import (
-    FAILED,
-    LIVE,
-    READY,
-    UP,
-    WORKING,
-    Status,
-    Watch,
-)
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
-from swarm_cli.endpoint import find_endpoint
 from swarm_cli.main import main
 from swarm_cli.output import Output
 from swarm_cli.project.plan_text import plan_lines
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.changes import Plan
+from swarm_client.deploy.progress import FAILED, LIVE, READY, UP, WORKING, Status, Watch
+from swarm_client.transport.endpoint import find_endpoint
 from tests.support.deploying import environment
 from tests.support.waiting import until
 

@@ -5,9 +5,9 @@ import contextlib
 import os
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import lock
 
+from swarm_client.api.client import Client, ClientError
+from swarm_client.deploy.rollout import lock
 from tests.support.waiting import until
 
 

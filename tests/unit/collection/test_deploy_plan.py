@@ -3,13 +3,14 @@
 from dataclasses import replace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import CreateNetwork, Repeat
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.planning import labels_above_level, make_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import READY, WORKING, Status
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rolling import awaited
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import Image, State
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import former_host
+
+from swarm_client.deploy.changes import CreateNetwork, Repeat
+from swarm_client.deploy.data.storage import former_host
+from swarm_client.deploy.desired import Desired, Options
+from swarm_client.deploy.plan.planning import labels_above_level, make_plan
+from swarm_client.deploy.progress import READY, WORKING, Status
+from swarm_client.deploy.rollout.rolling import awaited
+from swarm_client.deploy.state import Image, State
 
 from .test_stack_volumes import translated, using
 

@@ -11,20 +11,20 @@ from types import SimpleNamespace
 
 import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
-from ansible_collections.swarm.cluster.plugins.module_utils import availability as guards
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import ROUTER_LABEL
 from msgspec.structs import replace
 
 from swarm_agent.model.objects import Node
-from swarm_cli import clusters
-from swarm_cli.endpoint import Endpoint
 from swarm_cli.hosts import availability, described, inventory
 from swarm_cli.hosts.operation import Operation, operate
 from swarm_cli.main import main
-from swarm_cli.manager import connect
 from swarm_cli.output import Output
-from swarm_cli.target import Target
+from swarm_client.api.client import ClientError
+from swarm_client.operations import availability as guards
+from swarm_client.resources.routes import ROUTER_LABEL
+from swarm_client.transport import clusters
+from swarm_client.transport.endpoint import Endpoint
+from swarm_client.transport.manager import connect
+from swarm_client.transport.target import Target
 from tests.unit.api.kit import make_node
 
 SECOND, THIRD = "node00000000000000000000b", "node00000000000000000000c"

@@ -3,14 +3,15 @@
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import guards, reviewing, run
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, READY, Status, Watch
-from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
 
 from swarm_agent.manager.control.routes import route_owner
 from swarm_agent.model import levels
+from swarm_client.api.client import ClientError
+from swarm_client.deploy import reviewing, run
+from swarm_client.deploy.progress import FAILED, READY, Status, Watch
+from swarm_client.deploy.traffic import guards
+from swarm_client.resources import volumes
+from swarm_client.resources.service import Services
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]

@@ -5,10 +5,6 @@ import base64
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import READY, Status, Watch
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from msgspec.structs import replace
 
 from swarm_agent.manager.images import safety
@@ -18,6 +14,10 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volumes import Volume
 from swarm_cli.main import main
 from swarm_cli.project import rollback
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.progress import READY, Status, Watch
 from tests.support.labkit import run
 from tests.unit.api.kit import make_node
 
@@ -66,7 +66,7 @@ def shop(upgraded, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.setattr(Watch, "status", lambda *_: Status(READY, ""))
-    monkeypatch.setattr("ansible_collections.swarm.cluster.plugins.module_utils.deployment.run.SETTLE_SECONDS", 0)
+    monkeypatch.setattr("swarm_client.deploy.run.SETTLE_SECONDS", 0)
     monkeypatch.setattr(safety, "_state", lambda *_: (safety.CopyState.SAFE, ""))
     monkeypatch.setattr(rollback, "is_available", lambda _client, image: image != "web:lost")
     return Shop(upgraded, tmp_path / "shop", capsys)
@@ -272,7 +272,7 @@ async def test_a_rollback_waits_until_the_routers_have_its_routes(shop, monkeypa
         await shop.deploy(version, labels={"swarm.http.host": "shop.test", "swarm.http.port": "80"})
     route = {"ServiceName": "shop_web", "Host": "shop.test", "Path": "", "Warnings": []}
     answers = [{**route, "State": "pending", "Problems": ["old guards"]}, {**route, "State": "ready", "Problems": []}]
-    module = "ansible_collections.swarm.cluster.plugins.module_utils.deployment.run"
+    module = "swarm_client.deploy.run"
     monkeypatch.setattr(f"{module}.SETTLE_SECONDS", 20)
     monkeypatch.setattr(f"{module}.route_list", lambda _client: {"Routes": [answers.pop(0)]})
     assert "old guards" not in await shop("rollback --yes") and not answers

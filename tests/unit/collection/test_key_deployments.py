@@ -3,11 +3,11 @@
 import asyncio
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
 from swarm_agent.model.objects import Service
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
 from tests.unit.api.keyed_kit import open_keyed
 
 

@@ -20,8 +20,8 @@ from swarm_agent.model.specs import Ulimit
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_cli.main import main
-from swarm_cli.manager import Manager
 from swarm_cli.project import logs
+from swarm_client.transport.manager import Manager
 from tests.support.waiting import until
 from tests.unit.api.keyed_kit import open_keyed
 from tests.unit.api.kit import NODE_ID

@@ -11,20 +11,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import folder_reading, merges, writes
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.deployed import plan_restart
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.planning import make_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import (
-    labels_on,
-    version_of,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rollback import plan_rollback
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import FILES, Image, mounts_in
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -32,6 +18,17 @@ from swarm_agent.model.specs import Mount
 from swarm_agent.model.volume.merged_folders import FolderState, files_of, is_merged
 from swarm_agent.worker.merged_volume import MergedVolume
 from swarm_agent.worker.trees import RECORD, Tree
+from swarm_client.api.client import ApiError
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.data import folder_reading, merges, writes
+from swarm_client.deploy.data.project_folders import labels_on, version_of
+from swarm_client.deploy.deployed import plan_restart
+from swarm_client.deploy.desired import Desired, Options
+from swarm_client.deploy.plan.planning import make_plan
+from swarm_client.deploy.rollback import plan_rollback
+from swarm_client.deploy.state import FILES, Image, mounts_in
 from tests.support.folder_story import PATHS, STEPS, Story
 
 from .test_deploy_plan import EMPTY

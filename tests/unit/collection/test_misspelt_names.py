@@ -1,11 +1,11 @@
 """A misspelt name never looks like success, and an error reads well in `swarm`."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
 
 from swarm_agent.api.logs import incomplete
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_cli.project import logs
+from swarm_client.api.client import ApiError
 
 from .test_history import shop  # noqa: F401
 

@@ -1,9 +1,9 @@
 """A reinstalled host shares its hostname with its former node. No lookup may take one for the other."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import health
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import named_node
 
+from swarm_client.resources import health
+from swarm_client.resources.cluster import named_node
 from tests.unit.api.kit import make_node
 
 OLD, NEW = "old0000000000000000000000", "new0000000000000000000000"

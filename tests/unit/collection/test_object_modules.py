@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import client
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import removal_problem
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
+from swarm_client.api import client
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
 from tests.unit.api.kit import CLUSTER_ID, Door, make_node
 
 from .conftest import Module, run_module

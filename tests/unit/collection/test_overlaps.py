@@ -6,10 +6,10 @@ import random
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.filter.subnets import subnet_report
-from ansible_collections.swarm.cluster.plugins.module_utils import overlaps
 
 from swarm_agent.manager.allocator.subnets import SubnetPool
 from swarm_agent.model.report.host_use import HostUse
+from swarm_client.rules import overlaps
 
 ADDRESSES = [
     {"ifname": "lo", "addr_info": [{"local": "127.0.0.1"}]},

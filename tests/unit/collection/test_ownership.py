@@ -3,16 +3,16 @@
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import repositories
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, Status, Watch
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
-from ansible_collections.swarm.cluster.plugins.plugin_utils.origin import origin_of, place_of
 
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.volume.volumes import Volume
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.progress import FAILED, Status, Watch
+from swarm_client.project.origin import origin_of, place_of
+from swarm_client.resources import repositories
 from tests.support.labkit import run
 
 from .test_history import shop  # noqa: F401

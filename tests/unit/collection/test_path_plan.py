@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import address_choice, host_paths
+from ansible_collections.swarm.cluster.plugins.module_utils import host_paths
 from ansible_collections.swarm.cluster.plugins.module_utils.path_findings import path_findings
 from ansible_collections.swarm.cluster.plugins.module_utils.path_plan import path_plan
 
+from swarm_client.rules import address_choice
 from tests.unit.collection.test_netcheck import healthy
 
 SETTINGS = {

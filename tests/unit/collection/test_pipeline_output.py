@@ -5,17 +5,10 @@ import io
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import (
-    FAILED,
-    READY,
-    UP,
-    WORKING,
-    Status,
-    Watch,
-)
 
 from swarm_cli import output as printing
 from swarm_cli.main import main
+from swarm_client.deploy.progress import FAILED, READY, UP, WORKING, Status, Watch
 
 from .test_history import shop  # noqa: F401
 

@@ -1,8 +1,8 @@
 """A plan has the warnings that the cluster would give after the change."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import run
 
+from swarm_client.deploy import run
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]

@@ -18,27 +18,22 @@ from ansible_collections.swarm.cluster.plugins.filter.planning import (
     containers_text,
     findings_text,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils import (
-    address_choice,
-    agenthome,
-    engineconfig,
-    hostfacts,
-    preflight,
-    rollout,
-    values,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils.fields import defaults
+from ansible_collections.swarm.cluster.plugins.module_utils import agenthome, engineconfig, hostfacts, preflight
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import containers_notice
-from ansible_collections.swarm.cluster.plugins.module_utils.service import Services, service_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
-from ansible_collections.swarm.cluster.plugins.module_utils.service_values import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import rollout
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import defaults
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import Services, service_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_values import (
     capabilities,
     constraints,
     health_test,
     image_name,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice, values
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import manager_warning
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -243,11 +238,11 @@ def test_address_choice(
 
 @pytest.mark.parametrize(("count", "word"), [(0, "needs one"), (2, "1 or 3"), (4, "3 or 5")])
 def test_zero_or_an_even_number_of_managers_gives_a_warning(count: int, word: str) -> None:
-    assert word in preflight.manager_warning(count)
+    assert word in manager_warning(count)
 
 
 def test_an_odd_number_of_managers_gives_no_warning() -> None:
-    assert [preflight.manager_warning(count) for count in (1, 3, 5)] == ["", "", ""]
+    assert [manager_warning(count) for count in (1, 3, 5)] == ["", "", ""]
 
 
 def outside() -> dict[str, Any]:

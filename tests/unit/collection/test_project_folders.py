@@ -6,15 +6,15 @@ import subprocess
 import tarfile
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import OWNER, path_of, volume_of
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose import content
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from hypothesis import given
 from hypothesis import strategies as st
 
 from swarm_agent.model.volume.volume_labels import NAME
+from swarm_client.compose import content
+from swarm_client.compose.nodes import ComposeError, Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.data.project_folders import OWNER, path_of, volume_of
 
 from .test_compose import Folder
 

@@ -1,9 +1,9 @@
 """A plan lists the ports that become public, and warns about those of databases."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rollback import plan_rollback
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import State
 
+from swarm_client.deploy.rollback import plan_rollback
+from swarm_client.deploy.state import State
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.quorum_plan import plan
 
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import HOST_REMOVED
@@ -19,6 +18,7 @@ from swarm_agent.model.report.quorum import (
     VolumeAtRisk,
 )
 from swarm_agent.model.times import SECOND, rfc3339
+from swarm_client.operations.quorum_plan import plan
 
 NOW = 1_800_000_000
 ADDRESSES = {f"h{number}": [f"10.0.0.{number}"] for number in range(1, 7)}  # five managers and a worker

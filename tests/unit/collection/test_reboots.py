@@ -7,8 +7,9 @@ import pytest
 from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.filter.reboots import reboot_notes, reboot_turns
 from ansible_collections.swarm.cluster.plugins.module_utils import reboot
-from ansible_collections.swarm.cluster.plugins.module_utils.absence import LABEL, lost_folders, reboot_text, refusal
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+
+from swarm_client.api.client import ClientError
+from swarm_client.operations.absence import LABEL, lost_folders, reboot_text, refusal
 
 
 def node(name, role="worker", **fields):

@@ -6,9 +6,6 @@ import json
 from urllib.parse import parse_qsl
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import recovery, recovery_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.recovery import Recovery
 from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
@@ -20,6 +17,9 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node import quorum
+from swarm_client.api.client import Client, ClientError
+from swarm_client.operations import recovery, recovery_plan
+from swarm_client.operations.recovery import Recovery
 from tests.unit.api.kit import Manager
 from tests.unit.backups.bench import new_bench
 

@@ -5,10 +5,11 @@ import json
 import os
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import client, registry_logins
-from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import Logins, header_of, registry_of
 
 from swarm_agent.model.objects import Service
+from swarm_client.api import client
+from swarm_client.resources import registry_logins
+from swarm_client.resources.registry_logins import Logins, header_of, registry_of
 
 IMAGE = "registry.test:5000/app:1"
 LOGIN = {"registry": "registry.test:5000", "username": "deploy", "password": "correct:horse"}

@@ -5,19 +5,6 @@ import io
 import time
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import fetching
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import DeclareService, Plan
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import (
-    LIVE,
-    READY,
-    UP,
-    WORKING,
-    Status,
-    Watch,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rolling import awaited
-from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
 from msgspec.structs import replace
 
 from swarm_agent.api import image_copies
@@ -26,6 +13,12 @@ from swarm_agent.model.objects import Service, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_cli.output import Output
+from swarm_client.api.client import Client
+from swarm_client.deploy.changes import DeclareService, Plan
+from swarm_client.deploy.progress import LIVE, READY, UP, WORKING, Status, Watch
+from swarm_client.deploy.rollout import fetching
+from swarm_client.deploy.rollout.rolling import awaited
+from swarm_client.resources.service import Services
 from tests.unit.api.kit import NODE_ID
 from tests.unit.collection.test_deploy import NODES, command, project, service, tasks
 

@@ -4,9 +4,11 @@ import ipaddress
 import re
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import health, router_vrrp
 from ansible_collections.swarm.cluster.plugins.module_utils.router_address import link_for
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import variable_findings
+
+from swarm_client.resources import health
+from swarm_client.rules import router_vrrp
 
 HELD = {"local": "192.0.2.10", "prefixlen": 32, "label": router_vrrp.LABEL}
 LINKS = [

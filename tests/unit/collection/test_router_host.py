@@ -3,10 +3,10 @@
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import router_firewall, router_host
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import claims_of
 from ansible_collections.swarm.cluster.plugins.modules.swarm_node import wanted_labels
 
 from swarm_agent.model.routing.routes import read_routing
+from swarm_client.resources.routes import claims_of
 
 FINE = {"holders": {}, "published": [], "lacks_lua": False}
 ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"

@@ -3,14 +3,14 @@
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import repositories
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.selection import narrowed
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
 from swarm_agent.model.objects import Secret, Service
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.desired import Desired
+from swarm_client.deploy.plan.selection import narrowed
+from swarm_client.resources import repositories
 
 from .test_history import shop  # noqa: F401
 

@@ -5,18 +5,18 @@ import contextlib
 import json
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import lock
-from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.objects import Config, Service, Task
 from swarm_agent.model.specs import Mount
 from swarm_agent.model.states import TaskState
+from swarm_client.api.client import Client
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.rollout import lock
+from swarm_client.resources.service import Services
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID
 

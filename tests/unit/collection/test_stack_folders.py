@@ -3,17 +3,12 @@
 import re
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.kept_folders import (
-    FOLDER,
-    Folders,
-    left_over,
-    volume_name,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import User, with_folders
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import inherited_data, is_in_the_way
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError
 
 from swarm_agent.model.volume.volume_labels import NAME
+from swarm_client.compose.nodes import ComposeError
+from swarm_client.deploy.data.kept_folders import FOLDER, Folders, left_over, volume_name
+from swarm_client.deploy.data.storage import User, with_folders
+from swarm_client.resources.stack_successors import inherited_data, is_in_the_way
 
 from .test_stack_volumes import translated, using
 

@@ -1,10 +1,11 @@
 """Which services of a Compose project get managed volumes, a fixed host, and the labels of routes and backups."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import User, adoptions, decide
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+
+from swarm_client.compose.nodes import ComposeError, Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.data.storage import User, adoptions, decide
 
 VOLUMES = {
     "data": None,

@@ -4,19 +4,20 @@ import json
 import re
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import lock, rolling, run
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BuiltImages
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import FAILED, Status, Watch
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_variables import Stored, apply_changes, plan_changes
-from ansible_collections.swarm.cluster.plugins.plugin_utils.builder import LocalEngine
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.request import Request
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
 from swarm_agent.model.objects import Service
 from swarm_agent.overview.compose import compose
+from swarm_client.compose.finding import completed
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import load
+from swarm_client.compose.request import Request
+from swarm_client.compose.translation import translate
+from swarm_client.deploy import run
+from swarm_client.deploy.image.images import BuiltImages
+from swarm_client.deploy.progress import FAILED, Status, Watch
+from swarm_client.deploy.rollout import lock, rolling
+from swarm_client.project.builder import LocalEngine
+from swarm_client.resources.stack_variables import Stored, apply_changes, plan_changes
 from tests.unit.collection.test_env_verb import ODD, feed, pipe
 from tests.unit.collection.test_history import shop  # noqa: F401
 

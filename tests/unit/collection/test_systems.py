@@ -10,16 +10,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import (
-    packages,
-    router_vrrp,
-    selinux,
-    system_needs,
-    system_survey,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils import packages, selinux, system_needs, system_survey
 from ansible_collections.swarm.cluster.plugins.module_utils.system_needs import Wishes
 from ansible_collections.swarm.cluster.plugins.module_utils.system_survey import Offers, System
 
+from swarm_client.rules import router_vrrp
 from tests.unit.collection.test_apt_locks import module
 
 __all__ = ["module"]

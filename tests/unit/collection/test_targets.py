@@ -17,7 +17,7 @@ def swarm_here(tmp_path, monkeypatch, capsys):
     (tmp_path / "real/app/sub").mkdir(parents=True)
     (tmp_path / "real/app/compose.yaml").write_text(FILE)
     (tmp_path / "current").symlink_to("real/app")
-    monkeypatch.setattr("swarm_cli.endpoint.ENGINE_SOCKETS", (str(tmp_path / "none.sock"),))
+    monkeypatch.setattr("swarm_client.transport.endpoint.ENGINE_SOCKETS", (str(tmp_path / "none.sock"),))
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     for name in ("DOCKER_HOST", "DOCKER_CONTEXT", "SWARM_CLUSTER"):

@@ -5,7 +5,6 @@ import time
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import run
 from msgspec.structs import replace
 
 from swarm_agent.api.keyed.door import KeyDoor
@@ -13,8 +12,9 @@ from swarm_agent.api.listener import KEY_SOCKET, listen
 from swarm_agent.api.proxy import join
 from swarm_agent.engine import connect
 from swarm_agent.model.stack.access import AccessKey, Grant
-from swarm_cli.manager import Manager
 from swarm_cli.project import logs
+from swarm_client.deploy import run
+from swarm_client.transport.manager import Manager
 from tests.unit.api.kit import raw_engine
 
 from .test_history import Shop, shop  # noqa: F401

@@ -9,8 +9,6 @@ import time
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli.client import Agent, CommandError
-from swarm_agent.cli.verify import verify
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.proofs.loop import ProofLoop
 from swarm_agent.model.backup.backups import BackupPlan, BackupState, Snapshot
@@ -18,6 +16,8 @@ from swarm_agent.model.backup.proof_messages import ProofProgress, ProofReport, 
 from swarm_agent.model.backup.proofs import ProofState, ProofVerdict
 from swarm_agent.model.times import now
 from swarm_agent.model.volume.volumes import Volume, VolumeState
+from swarm_cli.cluster.client import Agent, CommandError
+from swarm_cli.cluster.verify import verify
 from tests.unit.api.kit import make_node
 
 HOST = "node00000000000000000000b"

@@ -3,9 +3,6 @@
 import asyncio
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
@@ -17,6 +14,9 @@ from swarm_agent.model.volume.volume_messages import Found, Marker, MarkerState,
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
 from swarm_cli.main import main
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 

@@ -46,7 +46,8 @@ def test_the_wheel_has_all_playbooks_and_roles_except_the_labs(installed):
         ("collections/swarm/cluster/plugins", "plugins"),
         ("playbooks/tasks", "playbooks/tasks"),
         ("playbooks/vars", "playbooks/vars"),
-        ("controller/swarm_cli", "../../../swarm_cli"),
+        ("client/swarm_cli", "../../../swarm_cli"),
+        ("client/swarm_client", "../../../swarm_client"),
     ],
 )
 def test_the_wheel_has_each_file_that_a_command_may_need(installed, source, target):
@@ -56,5 +57,7 @@ def test_the_wheel_has_each_file_that_a_command_may_need(installed, source, targ
 def test_the_wheel_builds_the_same_agent_as_the_checkout_and_caches_it_elsewhere(installed, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     ours, theirs = (runpy.run_path(str(tree / "agent" / "package.py")) for tree in (ROOT, installed))
-    assert [path.read_bytes() for path in theirs["sources"]()] == [path.read_bytes() for path in ours["sources"]()]
+    assert [path.read_bytes() for path in theirs["sources"]().values()] == [
+        path.read_bytes() for path in ours["sources"]().values()
+    ]
     assert (ours["default_cache"](), theirs["default_cache"]()) == (ROOT / ".cache", tmp_path / "swarm-cluster")

@@ -3,9 +3,9 @@
 from unittest.mock import patch
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import label_table
 
 from swarm_agent.model.label.label_table import TABLE
+from swarm_client.rules import label_table
 from tests.unit.collection.test_history import shop  # noqa: F401
 
 NEAR_MISS = {"swarm.https.allow": "192.0.2.0/24"}

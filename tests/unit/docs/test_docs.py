@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from swarm_agent.cli.main import build_parser
 from swarm_cli.main import parser as swarm_parser
+from swarm_cli.swarmctl import build_parser
 from tests.compat.clients import CLIENTS, DOCKER_PY
 from tests.docs_commands import PAGES, ROOT, Command, commands
 
@@ -90,7 +90,7 @@ def test_the_references_of_commands_and_settings_are_current() -> None:
 def test_the_reference_of_labels_is_current_and_has_the_labels_of_the_code():
     done = subprocess.run([sys.executable, str(ROOT / "docs" / "labels.py"), "--check"], check=False)
     assert done.returncode == 0, "write it anew: make reference"
-    sources = ("agent/swarm_agent", "collections/swarm/cluster/plugins/module_utils", "controller")
+    sources = ("agent/swarm_agent", "collections/swarm/cluster/plugins/module_utils", "client")
     code = "".join(file.read_text() for folder in sources for file in (ROOT / folder).rglob("*.py"))
     used = set(re.findall(r'(?<!getLogger\()"(swarm(?:\.[a-z_]+)+)"', code))
     first_cells = " ".join(re.findall(r"^\|(.*?)\|", (ROOT / "docs/reference/labels.md").read_text(), re.MULTILINE))

@@ -4,15 +4,11 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.spares import await_spares
 from msgspec import to_builtins
 from msgspec.structs import replace
 from rich.console import Console
 
 from swarm_agent.api import image_copies
-from swarm_agent.cli.client import CommandError
-from swarm_agent.cli.image import copies
 from swarm_agent.management.server.image_calls import ImageCalls
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
@@ -34,6 +30,10 @@ from swarm_agent.model.specs import ContainerSpec, Mount, NodeSpec, Platform, Se
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.overview import images
 from swarm_agent.pki.row_signatures import new_key
+from swarm_cli.cluster.client import CommandError
+from swarm_cli.cluster.image import copies
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.image.spares import await_spares
 from tests.memory_store import memory_store
 
 ID, OTHER = "sha256:" + "1" * 64, "sha256:" + "2" * 64

@@ -7,7 +7,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import label_table as copy
 
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.label.label_rules import Place
@@ -15,6 +14,7 @@ from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.routing import routes
 from swarm_agent.model.service import extensions
+from swarm_client.rules import label_table as copy
 
 ROOT = Path(__file__).resolve().parents[3]
 FOR_USERS = [row for row in TABLE.rows if not row.is_internal]

@@ -5,13 +5,9 @@ import io
 
 import msgspec
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.quorum import Quorum
-from ansible_collections.swarm.cluster.plugins.module_utils.quorum_plan import plan
 from msgspec.structs import replace
 
-from swarm_agent.cli.client import Agent, CommandError, console_for
-from swarm_agent.cli.cluster import status
 from swarm_agent.management.management_client import RemoteError, call
 from swarm_agent.manager.control.nodes import remove_node
 from swarm_agent.model.errors import HOST_REMOVED, BadRequest, Conflict, Unavailable
@@ -22,6 +18,10 @@ from swarm_agent.node import dismissal, quorum
 from swarm_agent.node.dismissal import DismissalWatch, is_dismissed
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.worker.worker import Worker
+from swarm_cli.cluster.client import Agent, CommandError, console_for
+from swarm_cli.cluster.cluster import status
+from swarm_client.api.client import Client, ClientError
+from swarm_client.operations.quorum_plan import plan
 from tests.support.waiting import until
 from tests.unit.api.kit import open_door
 from tests.unit.node.whole_node import init_request

@@ -5,9 +5,6 @@ from __future__ import annotations
 import time
 
 import yaml
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from msgspec.structs import replace
 
 from swarm_agent.manager.explain import ClusterFacts
@@ -36,6 +33,9 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.overview.compose import compose
 from swarm_agent.overview.schema import ServicePage
 from swarm_agent.overview.service_page import service_page
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load
+from swarm_client.compose.translation import translate
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
 

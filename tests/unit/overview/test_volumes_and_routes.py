@@ -7,7 +7,6 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.cli.screen import plain
 from swarm_agent.manager.explain import ClusterFacts
 from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.base import encode
@@ -22,6 +21,7 @@ from swarm_agent.node import cluster_metrics
 from swarm_agent.overview.schema import BackupRow, MoveRow
 from swarm_agent.overview.service_page import service_page
 from swarm_agent.overview.tracker import OverviewTracker
+from swarm_cli.cluster.screen import plain
 from tests.memory_store import memory_store
 from tests.prometheus import samples
 from tests.unit.api.kit import make_node

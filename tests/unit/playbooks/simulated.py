@@ -13,7 +13,7 @@ from typing import Any
 
 from ansible.errors import AnsibleConnectionFailure
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils import address_choice
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice
 
 FOLDER = Path(os.environ.get("SIMULATED_HOSTS", "."))
 FACTS: dict[str, Any] = {

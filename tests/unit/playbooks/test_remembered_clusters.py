@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from swarm_cli import clusters
 from swarm_cli.hosts import inventory
 from swarm_cli.hosts.operation import locked
 from swarm_cli.main import main
+from swarm_client.transport import clusters
 
 Swarm = Callable[..., str]
 

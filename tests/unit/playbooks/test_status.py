@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
 
 from swarm_agent.model.levels import too_old
+from swarm_client.resources.cluster import node_summary
 
 
 def node(name, version="", level=0, leader=False):

@@ -13,8 +13,6 @@ from aiohttp import web
 from msgspec.structs import replace
 from rich.console import Console
 
-from swarm_agent.cli.client import Agent
-from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.routes import table
@@ -28,6 +26,8 @@ from swarm_agent.model.routing import http_labels, routes
 from swarm_agent.model.routing.certificates import Certificate
 from swarm_agent.model.routing.route_messages import RouterNews, RouterReport
 from swarm_agent.model.states import TaskState
+from swarm_cli.cluster.client import Agent
+from swarm_cli.swarmctl import build_parser, execute
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID
 from tests.unit.ports import free_port

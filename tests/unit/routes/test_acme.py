@@ -14,12 +14,12 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes import schedule
 from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
 from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.sites import renewal_id
+from swarm_cli.cluster.client import CommandError
 from tests.support.pebble import Pebble
 from tests.support.waiting import until
 from tests.unit.ports import free_port

@@ -9,12 +9,12 @@ import sys
 import pytest
 from aiohttp import web
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.routes import dns_proofs
 from swarm_agent.manager.routes.records import issuers_of
 from swarm_agent.model.levels import V0_6
 from swarm_agent.pki.dns_providers import read_options
+from swarm_cli.cluster.client import CommandError
 from tests.support.knot import KEY, Knot
 from tests.support.waiting import until
 from tests.unit.ports import free_port

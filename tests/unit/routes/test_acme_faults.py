@@ -9,7 +9,6 @@ import pytest
 from acme import messages
 from aiohttp import web
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.routes import orders
@@ -18,6 +17,7 @@ from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.pki.sites import renewal_id
+from swarm_cli.cluster.client import CommandError
 from tests.support.waiting import until
 from tests.unit.routes.kit import ROUTER, handshake, serve
 from tests.unit.routes.test_acme import (

@@ -7,7 +7,6 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from msgspec.structs import replace
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes import schedule, table
 from swarm_agent.manager.routes.refusal import Refusal
 from swarm_agent.manager.routes.schedule import DAY, HOUR
@@ -18,6 +17,7 @@ from swarm_agent.pki import sites
 from swarm_agent.pki.authority import Authority
 from swarm_agent.store import archive
 from swarm_agent.store.store import Store
+from swarm_cli.cluster.client import CommandError
 from tests.support.pebble import self_signed
 from tests.support.waiting import until
 from tests.unit.routes.kit import handshake

@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes import table
 from swarm_agent.model import limits
 from swarm_agent.model.objects import FeatureLevel, Node, Service, UpdateStatus
 from swarm_agent.model.routing import certificates, route_messages, router_settings, routes
 from swarm_agent.model.session import decode_to_node, encode_message
+from swarm_cli.cluster.client import CommandError
 from tests.support.waiting import until
 from tests.unit.api.kit import make_node
 

@@ -5,7 +5,6 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.routes.probe import PortAnswer, judge
 from swarm_agent.manager.routes.table import route_table
@@ -15,6 +14,7 @@ from swarm_agent.model.report.host_use import ADDRESS, HostUse
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.routing.route_messages import RouterNews, RouterReport
 from swarm_agent.model.routing.router_state import RouterState
+from swarm_cli.cluster.client import CommandError
 from tests.support.pebble import self_signed
 from tests.support.waiting import until
 from tests.unit.api.kit import make_node

@@ -1,7 +1,7 @@
 """The mark of a cluster that `swarm restore` has begun to bring back and has not finished.
 
 It is a label of the cluster, written in the same transaction as the restored state. So a second run can tell its own
-work from a living cluster, which has the same id. The collection's module_utils/restore_plan.py writes the value.
+work from a living cluster, which has the same id. swarm_client/operations/restore_plan.py writes the value.
 """
 
 from __future__ import annotations

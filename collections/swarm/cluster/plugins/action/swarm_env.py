@@ -14,10 +14,10 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_variables import encoded
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.env_import import imported
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.request import read_local
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.env_import import imported
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import read_local
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import encoded
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
 
 

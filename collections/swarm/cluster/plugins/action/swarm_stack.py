@@ -15,21 +15,28 @@ import tempfile
 
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import LOCAL
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.uploading import NEEDS_ALL
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import BUILD_LINES
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_variables import Stored, decoded, encoded
-from ansible_collections.swarm.cluster.plugins.plugin_utils.builder import LocalBuilder, LocalEngine
-from ansible_collections.swarm.cluster.plugins.plugin_utils.builder_taken import with_taken_images
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import completed, with_stored
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import load
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import Request, read_local
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import NEEDS_ALL
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder import (
+    LocalBuilder,
+    LocalEngine,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder_taken import with_taken_images
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.origin import origin_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
+    Stored,
+    decoded,
+    encoded,
+)
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import listed
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed, with_stored
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import load
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.request import Request, read_local
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
-from ansible_collections.swarm.cluster.plugins.plugin_utils.origin import origin_of
 
 
 def _build_here(image, command, stdin, environment):

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import json
 
-from ansible_collections.swarm.cluster.plugins.module_utils.fields import documentation
-from ansible_collections.swarm.cluster.plugins.module_utils.networks import FIELDS
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import documentation
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.networks import FIELDS
 
 
 class ModuleDocFragment:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import json
 
-from ansible_collections.swarm.cluster.plugins.module_utils.fields import documentation
-from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import documentation
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS
 
 
 class ModuleDocFragment:

@@ -8,15 +8,15 @@ from __future__ import annotations
 import time
 
 from ansible.errors import AnsibleFilterError
-from ansible_collections.swarm.cluster.plugins.module_utils import cluster
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
     containers_notice,
     fleet_findings,
-    manager_warning,
     public_notice,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import cluster
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import manager_warning
 from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import (
     local_path,
@@ -97,7 +97,7 @@ def cluster_text(info, host):
 
 
 def named_node(nodes, name, hosts):
-    """Resolve a name to a node; see module_utils.cluster.named_node."""
+    """Resolve a name to a node; see swarm_client.resources.cluster.named_node."""
     try:
         return cluster.named_node(nodes, name, hosts)
     except ClientError as error:

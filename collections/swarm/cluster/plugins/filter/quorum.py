@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.quorum_plan import plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.quorum_plan import plan
 
 
 class FilterModule:

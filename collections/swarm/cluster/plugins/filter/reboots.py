@@ -9,7 +9,11 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ansible.errors import AnsibleFilterError
-from ansible_collections.swarm.cluster.plugins.module_utils.absence import LABEL, has_begun, reboot_text
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
+    LABEL,
+    has_begun,
+    reboot_text,
+)
 
 Json = dict[str, Any]
 

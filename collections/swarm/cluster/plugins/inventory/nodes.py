@@ -80,9 +80,9 @@ import shlex
 
 from ansible.errors import AnsibleParserError
 from ansible.plugins.inventory import BaseInventoryPlugin, Cacheable, Constructable
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import Tunnel
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.transport.tunnel import Tunnel
 
 
 class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):

@@ -12,9 +12,12 @@ from __future__ import annotations
 
 import copy
 
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL
-from ansible_collections.swarm.cluster.plugins.module_utils.service_values import deep_canonical, image_name
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import LOGIN_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_values import (
+    deep_canonical,
+    image_name,
+)
 
 HIDDEN_LABEL = "com.docker.swarm.predefined"
 REFERENCES = (("Secrets", "Secret"), ("Configs", "Config"))

@@ -15,8 +15,9 @@ import shlex
 import subprocess
 import sys
 
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import NO_PYTHON
+
 HOME = "/opt/swarm-agent"
-EXIT_CODE = 78  # EX_CONFIG of sysexits.h. systemd does not restart the agent after it.
 OWN = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 _LAUNCHER = """#!/bin/sh
@@ -44,7 +45,7 @@ def interpreter() -> str:
 def launcher(python: str, program: str) -> str:
     """The script that runs `program` if `python` still has this Python's version."""
     words = {"python": python, "program": program, "cause": _cause(OWN)}
-    return _LAUNCHER.format(version=OWN, code=EXIT_CODE, **{key: shlex.quote(text) for key, text in words.items()})
+    return _LAUNCHER.format(version=OWN, code=NO_PYTHON, **{key: shlex.quote(text) for key, text in words.items()})
 
 
 def problem(folder: str = f"{HOME}/current") -> str:

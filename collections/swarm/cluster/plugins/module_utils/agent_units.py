@@ -19,7 +19,7 @@ import re
 import shlex
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import NO_PYTHON
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = "swarm-agent.service"
@@ -74,7 +74,7 @@ def files(unit: str, home: str, path: str, group: str, writable: list[str]) -> d
     """
     script = f"test -e {shlex.quote(home)}/current/{ACTIVATION} || rm -f {shlex.quote(path)}"
     drop_in = DROP_IN_TEXT.format(
-        socket_unit=SOCKET_UNIT, script=_argument(script), no_python=agent_python.EXIT_CODE, access=_access(writable)
+        socket_unit=SOCKET_UNIT, script=_argument(script), no_python=NO_PYTHON, access=_access(writable)
     )
     return {
         UNIT_FILE: unit.rstrip("\n") + "\n",

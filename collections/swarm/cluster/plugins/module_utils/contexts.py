@@ -12,8 +12,8 @@ import os
 import pwd
 import shutil
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET
 
 CONFIG = "~/.docker"
 ENDPOINT = f"unix://{SOCKET}"

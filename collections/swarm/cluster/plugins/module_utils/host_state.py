@@ -5,8 +5,8 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.health import problems
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.health import problems
 
 INACTIVE = ("inactive", [])
 

@@ -20,7 +20,8 @@ import subprocess
 import sys
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import feature_level, overlaps, router_vrrp
+from ansible_collections.swarm.cluster.plugins.module_utils import feature_level
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import overlaps, router_vrrp
 
 COMMANDS = ("dockerd", "ip", "iptables", "modprobe")
 APPARMOR = ("/sys/kernel/security/apparmor", "/sys/module/apparmor/parameters/enabled")

@@ -6,14 +6,14 @@
 from __future__ import annotations
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
     CONNECTION_SPEC,
     ApiError,
     Client,
     ClientError,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import labels_of
 
 LISTING_SPEC = {
     "name": {"type": "list", "elements": "str"},

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import Plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Plan
 
 Json = dict[str, Any]
 SECRETS = {

@@ -7,9 +7,17 @@ from __future__ import annotations
 
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError, Unreachable
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, manager_addrs, node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    ApiError,
+    ClientError,
+    Unreachable,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
+    is_clone,
+    manager_addrs,
+    node_summary,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
 
 # Options for creating or joining a cluster.
 MEMBERSHIP_SPEC = {

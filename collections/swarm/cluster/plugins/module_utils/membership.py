@@ -9,7 +9,7 @@ the one that still runs. So no cluster is created while any host is a member of 
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
 
 
 def membership_plan(hosts, managers, settings=None):

@@ -10,9 +10,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
-from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import is_behind_nat, is_public
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_ufw import Rule
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import ports_by_protocol
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
+    is_behind_nat,
+    is_public,
+)
 
 Json = dict[str, Any]
 Ports = Mapping[str, str]

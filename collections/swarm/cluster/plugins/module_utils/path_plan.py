@@ -14,9 +14,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import choose_by_paths, is_address
-from ansible_collections.swarm.cluster.plugins.module_utils.encryption import of_new_cluster
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.encryption import of_new_cluster
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
+    choose_by_paths,
+    is_address,
+)
 
 Json = dict[str, Any]
 Facts = Mapping[str, Json]

@@ -9,13 +9,13 @@ together, so that one playbook run reveals every problem.
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.address_choice import is_public
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
     ENGINES,
     PYTHONS,
     number,
     usable_distributions,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import is_public
 
 MIN_MEMORY = 400 * 2**20
 MIN_DISK = 1024 * 2**20
@@ -208,15 +208,3 @@ def fleet_findings(hosts, now):
             fix = "change swarm_router_address; if that is a router of this cluster, run without --limit"
             result[name].append(finding("router_address", text, "a free address", fix))
     return result
-
-
-def manager_warning(count):
-    """Return a warning if the number of managers is zero or even, otherwise ""."""
-    if count == 0:
-        return "No host is in the group managers; a cluster needs one."
-    if count % 2 == 0:
-        return (
-            f"{count} managers lose their quorum when {count // 2} of them {'fails' if count == 2 else 'fail'}, so "
-            f"they are no safer than {count - 1}. Use an odd number: {count - 1} or {count + 1}."
-        )
-    return ""

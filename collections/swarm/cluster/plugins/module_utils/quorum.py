@@ -12,9 +12,14 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError, Unreachable
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    ApiError,
+    Client,
+    ClientError,
+    Unreachable,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
 
 Json = dict[str, Any]
 

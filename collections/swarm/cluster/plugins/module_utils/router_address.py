@@ -17,11 +17,17 @@ import struct
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, router_vrrp, selinux
+from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, selinux
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
 from ansible_collections.swarm.cluster.plugins.module_utils.router_host import install_daemon
-from ansible_collections.swarm.cluster.plugins.module_utils.router_vrrp import FOLDER, PROGRAM, SERVICE, UNIT_FILE
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.router_vrrp import (
+    FOLDER,
+    PROGRAM,
+    SERVICE,
+    UNIT_FILE,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 PROBE_SECONDS = 0.5

@@ -15,11 +15,11 @@ import shutil
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, selinux
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLDEST_HAPROXY, too_old
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = f"{hostfacts.ROUTER}.service"

@@ -9,23 +9,42 @@ import contextlib
 from dataclasses import replace
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.blobs import own_labels, shown_content, shown_stored
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment import changes
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.build_host import socket_of_host
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import LOCAL, Desired, Json, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT, BuildFailed
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import Status
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import DATA, MERGED, shown
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.reading import recall_folders
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.run import Deployment
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.selection import narrowed
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.uploading import layers_present, upload
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.variables import hidden_diff
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.repositories import limited_to
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_variables import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hidden_diff
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.project_folders import (
+    DATA,
+    MERGED,
+    shown,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import (
+    LOCAL,
+    Desired,
+    Json,
+    Options,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import socket_of_host
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.images import (
+    BUILD_ENVIRONMENT,
+    BuildFailed,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import (
+    layers_present,
+    upload,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.plan.selection import narrowed
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.progress import Status
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.reading import recall_folders
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.run import Deployment
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
+    own_labels,
+    shown_content,
+    shown_stored,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.repositories import limited_to
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     VariablesChanged,
     decoded,
     encoded,

@@ -98,10 +98,18 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.absence import COSTS, Absence, has_begun
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.folder_reading import losses_on
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import ROUTER_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    CONNECTION_SPEC,
+    Client,
+    ClientError,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import losses_on
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
+    COSTS,
+    Absence,
+    has_begun,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import ROUTER_LABEL
 
 
 def check(client: Client, absence: Absence, params: dict[str, Any]) -> dict[str, Any]:

@@ -98,7 +98,7 @@ managers:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
     CONNECTION_SPEC,
     ApiError,
     Client,

@@ -226,12 +226,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
-from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
-from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 
 STATE_DIR = "/var/lib/swarm-agent"
 

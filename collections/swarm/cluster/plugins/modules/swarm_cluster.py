@@ -381,16 +381,26 @@ actions:
 import contextlib
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import encryption, label_settings
-from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read
-from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.service_values import without_empty
-from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND, duration, format_duration, texts
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    CONNECTION_SPEC,
+    ApiError,
+    ClientError,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import encryption
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan, read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_values import without_empty
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import (
+    SECOND,
+    duration,
+    format_duration,
+    texts,
+)
 
 NOTICE = 25  # seconds until a host has told the managers of a newly installed wireguard-go
 TOO_OLD = "this host's agent is too old to encrypt all traffic; upgrade it with playbooks/upgrade.yml"

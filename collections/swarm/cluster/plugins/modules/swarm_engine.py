@@ -100,7 +100,6 @@ import time
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     ENGINE_SOCKET,
@@ -108,6 +107,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     needed_commands,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import PROGRAMS, Packages, engine_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 RELOAD_SECONDS = 30

@@ -108,11 +108,17 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.lock import this_user
-from ansible_collections.swarm.cluster.plugins.module_utils.deployment.variables import HIDDEN, HIDDEN_NEW
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_variables import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import (
+    HIDDEN,
+    HIDDEN_NEW,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import this_user
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
+    Declaration,
+    run_and_exit,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Stored,
     Variables,
     apply_changes,

@@ -158,7 +158,6 @@ import os
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
-    address_choice,
     agent_python,
     engineconfig,
     host_paths,
@@ -170,7 +169,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     system_needs,
     system_survey,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 ENGINE_CONFIG = "/etc/docker/daemon.json"

@@ -65,8 +65,11 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
+    Declaration,
+    run_and_exit,
+)
 
 IMAGES = "/swarm-agent/v1/images"
 PUSH = "/swarm-agent/v1/images/push"

@@ -148,21 +148,21 @@ import socket
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
-from ansible_collections.swarm.cluster.plugins.module_utils.client import (
+from ansible_collections.swarm.cluster.plugins.module_utils.local_node import is_expired
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
     CONNECTION_SPEC,
     ApiError,
     Client,
     ClientError,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     is_clone,
     manager_addrs,
     node_summary,
     service_summary,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.local_node import is_expired
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import routers_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import routers_of
 
 OUTSIDE = {
     "local_state": "absent",

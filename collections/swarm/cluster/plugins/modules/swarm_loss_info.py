@@ -71,7 +71,12 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ApiError, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    CONNECTION_SPEC,
+    ApiError,
+    Client,
+    ClientError,
+)
 
 FIELDS = ("Kind", "Name", "Severity", "Text", "Remedy")
 

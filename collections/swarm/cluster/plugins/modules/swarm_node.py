@@ -186,19 +186,32 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import availability, volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary, node_to_remove
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Place
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     MEMBERSHIP_SPEC,
     LocalNode,
     removal_problem,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import ROUTER_LABEL, router_problem, routers_of
-from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    CONNECTION_SPEC,
+    ApiError,
+    ClientError,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
+    find_node,
+    node_summary,
+    node_to_remove,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
+    ROUTER_LABEL,
+    router_problem,
+    routers_of,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
 
 OPTIONS = (
     Option("role", "Role", default="worker"),

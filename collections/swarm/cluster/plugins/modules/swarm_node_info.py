@@ -44,8 +44,8 @@ nodes:
       Summary: {hostname: host2, role: worker, availability: active, state: ready, address: 10.77.0.12}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
 
 
 def nodes(client, _params):

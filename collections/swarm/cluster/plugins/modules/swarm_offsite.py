@@ -80,8 +80,15 @@ paused:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.offsite import OffsiteSetting, warnings_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    CONNECTION_SPEC,
+    Client,
+    ClientError,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.offsite import (
+    OffsiteSetting,
+    warnings_of,
+)
 
 
 def main() -> None:

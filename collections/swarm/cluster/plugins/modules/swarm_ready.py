@@ -95,9 +95,9 @@ problems:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.readiness import look
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.readiness import look
 
 
 def main():

@@ -98,15 +98,15 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock, reboot
-from ansible_collections.swarm.cluster.plugins.module_utils.absence import TOO_OLD
-from ansible_collections.swarm.cluster.plugins.module_utils.client import (
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
     CONNECTION_SPEC,
     ApiError,
     Client,
     ClientError,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
-from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import TOO_OLD
 
 
 def refuse_controller(controller: list[str]) -> None:

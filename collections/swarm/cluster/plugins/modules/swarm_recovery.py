@@ -105,8 +105,12 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.recovery import Recovery
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+    CONNECTION_SPEC,
+    Client,
+    ClientError,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.recovery import Recovery
 
 
 def main() -> None:

@@ -141,14 +141,22 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.fields import argument_spec
-from ansible_collections.swarm.cluster.plugins.module_utils.label_rules import Place
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import differences, read
-from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import REGISTRY_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE, Services, force, service_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS, OPTIONS
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
+    Declaration,
+    run_and_exit,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import (
+    RESOLVE,
+    Services,
+    force,
+    service_plan,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS, OPTIONS
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 
 STATES = ("present", "absent", "scaled", "restarted", "rolled_back")
 PAUSED = ("paused", "rollback_paused")

@@ -51,8 +51,8 @@ services:
       Summary: {name: web, mode: replicated, running: 3, desired: 3, image: "nginx:1.27", ports: ["8080->80/tcp"]}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import service_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import service_summary
 
 
 def services(client, _params):

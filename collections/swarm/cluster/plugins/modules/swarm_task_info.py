@@ -61,8 +61,8 @@ tasks:
       Summary: {name: web.1, service: web, node: host2, image: "nginx:1.27", state: running, desired: running}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import task_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import task_summary
 
 
 def names(task):

@@ -164,11 +164,18 @@ actions:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import volume_proof, volume_recovery, volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.volumes import PASSING, Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import volume_proof, volume_recovery
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
+    find_node,
+    node_summary,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
+    Declaration,
+    run_and_exit,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING, Json
 
 
 class ManagedVolume(Declaration):

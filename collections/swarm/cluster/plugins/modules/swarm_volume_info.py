@@ -85,10 +85,10 @@ volumes:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
 
 
 def gather(reader: Declaration) -> list[volumes.Json]:

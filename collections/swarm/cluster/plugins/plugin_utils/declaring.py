@@ -10,7 +10,7 @@ import base64
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import headers_for
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import headers_for
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import WORDS
 
 

@@ -15,7 +15,7 @@ from difflib import get_close_matches
 from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils import router_vrrp
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
 
 PREFIX = "swarm_"
 

@@ -1,0 +1,115 @@
+"""The options that several verbs share. They may stand before the verb, as in `docker compose`, or after it."""
+
+from __future__ import annotations
+
+import argparse
+import functools
+import os
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+from .verbs import Commands as Commands
+from .verbs import add_group as add_group
+from .verbs import add_verb as add_verb
+from .verbs import below as below
+
+Table: TypeAlias = dict[str, tuple[str, str, str]]
+"""For each option's attribute: its flags, its value and its meaning."""
+
+CLUSTER: Table = {
+    "cluster": ("--cluster", "NAME", "a cluster that `swarm init` has remembered"),
+    "host": ("-H --host", "URL", "a manager, such as ssh://root@192.0.2.11, or several with commas"),
+    "context": ("-c --context", "NAME", "a Docker context"),
+}
+PROJECT: Table = {
+    "files": ("-f --file", "FILE", "compose file; repeat it for overrides"),
+    "project_name": ("-p --project-name", "NAME", "name of the stack"),
+    "project_directory": ("--project-directory", "PATH", "where relative paths start"),
+    "env_files": ("--env-file", "FILE", "variables, instead of .env"),
+    "profiles": ("--profile", "NAME", "profile to activate"),
+}
+FLAGS = {flag for flags, *_rest in (CLUSTER | PROJECT).values() for flag in flags.split()}
+_LISTS = ("files", "env_files", "profiles")
+_TARGETS = {
+    *CLUSTER, "files", "project_name", "project_directory", "env_files",
+    "addresses", "copy", "file", "image", "lose", "lost", "name", "names", "node", "nodes", "service", "services",
+    "snapshot", "source", "sources", "target", "term", "to",
+}  # fmt: skip
+"""The arguments that choose what a command acts on."""
+
+
+def add_shared(parser: argparse.ArgumentParser, table: Table) -> None:
+    """Add options, without the flags that the verb uses otherwise. argparse would let a verb's values replace those
+    before it, so each parser has its own attributes until `merge_shared`."""
+    group = parser.add_argument_group("the cluster" if table is CLUSTER else "the project")
+    for name, (flags, value, meaning) in table.items():
+        if free := [flag for flag in flags.split() if flag not in parser._option_string_actions]:
+            group.add_argument(*free, dest=f"{name} {parser.prog}", action="append", metavar=value, help=meaning)
+
+
+def merge_shared(options: argparse.Namespace) -> None:
+    """Give each shared option one attribute. Raises ValueError."""
+    values = vars(options)
+    for name, (flags, *_rest) in (CLUSTER | PROJECT).items():
+        keys = sorted(key for key in values if key.startswith(f"{name} "))
+        given = [value for key in keys for value in values.pop(key) or ()]
+        if given and name in PROJECT and len(keys) == 1:
+            raise ValueError(f"this command is not about a project, so it takes no {flags.split()[-1]}")
+        values[name] = values.get(name) or (given if name in _LISTS else given[-1] if given else None)
+    if sum(bool(values[name]) for name in CLUSTER) > 1:
+        raise ValueError("choose only one of --cluster, --host and --context")
+    if not any(values[name] for name in CLUSTER) and os.environ.get("SWARM_CLUSTER") == "":
+        raise ValueError("SWARM_CLUSTER is empty; name a cluster in it, or unset it")
+
+
+class _Omitted(str):
+    """An empty default. argparse converts it like a value that the user has typed."""
+
+
+def refuse_empty_targets(parser: argparse.ArgumentParser) -> None:
+    """An unset variable in a script must not select the default cluster, stack, host or backup."""
+    for action in parser._actions:
+        if action.dest.partition(" ")[0] in _TARGETS and action.nargs != 0:
+            action.type = _not_empty(action.type if callable(action.type) else str)
+            action.default = _Omitted() if action.default == "" else action.default
+
+
+def _not_empty(convert: Callable[[str], Any]) -> Callable[[str], Any]:
+    @functools.wraps(convert, updated=())  # argparse names the type in its errors
+    def checked(text: str) -> Any:
+        if isinstance(text, _Omitted):
+            return text  # only the very same object counts as not given, beside an option that excludes it
+        if not text.strip():
+            raise argparse.ArgumentTypeError("the value is empty; check the variable that should give it")
+        return convert(text)
+
+    return checked
+
+
+def positive(text: str) -> int:
+    """The type of a count or a time in seconds."""
+    if not text.isdecimal() or not int(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number above 0")
+    return int(text)
+
+
+def add_drop_writes(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--drop-writes", action="store_true", help="drop what tasks have written to their content")
+
+
+def add_timeout(parser: argparse.ArgumentParser) -> None:
+    """For a verb that waits for services."""
+    parser.add_argument(
+        "--timeout", type=positive, default=300, metavar="SECONDS", help="wait this long (default: 300)"
+    )
+
+
+def add_services(parser: argparse.ArgumentParser) -> None:
+    """For a verb about some or all services."""
+    parser.add_argument("services", metavar="SERVICE", nargs="*", help="names in the compose file (default: all)")
+
+
+def add_format(parser: argparse.ArgumentParser, default: str = "table") -> None:
+    """Give a list the parameter `form`."""
+    parser.add_argument("--format", dest="form", choices=(default, "json"), default=default, help=f"default: {default}")
+    parser.add_argument("--json", dest="form", action="store_const", const="json", help="print JSON")

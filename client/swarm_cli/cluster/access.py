@@ -1,0 +1,171 @@
+"""`swarm access`: ssh keys that have a role for some stacks."""
+
+from __future__ import annotations
+
+import re
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from rich.console import Console
+
+from swarm_agent.model.service.extensions import read_duration
+from swarm_agent.model.stack.access import USER
+from swarm_agent.model.times import rfc3339
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from .client import Agent, CommandError
+
+KEYS, LOGINS = "/swarm-agent/v1/access-keys", "/swarm-agent/v1/access-logins"
+SSH_PORT = 22
+
+Login = dict[str, Any]
+"""A ManagerLogin."""
+FindAddresses = Callable[[], dict[str, tuple[str, int]]]
+"""Gives the host and the port at which the user reaches each node, by its id. Only `swarm` knows some."""
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "access", "give ssh keys a role for some stacks")
+    parser = add_verb(actions, "add", add_key, "add a key, or change one")
+    parser.add_argument("name", metavar="NAME", help="appears in the history and in the audit log")
+    parser.add_argument("--key", required=True, metavar="FILE", help="the public key; - reads the standard input")
+    parser.add_argument("--role", required=True, choices=("view", "deploy"))
+    parser.add_argument(
+        "--stack", dest="stacks", required=True, action="append", metavar="NAME", help="repeat it for several stacks"
+    )
+    parser.add_argument("--allow", action="append", metavar="KIND=VALUE", help="one privilege beyond the role")
+    parser.add_argument("--expires", metavar="WHEN", help="12h, 90d, a date or a time (default: never)")
+    parser.add_argument("--replace", action="store_true", help="replace the key and the whole grant of this name")
+    parser.set_defaults(find_addresses=dict)
+    add_json(add_verb(actions, "ls", list_keys, "list the keys"))
+    add_verb(actions, "rm", remove_key, "remove a key, and end its connections").add_argument("name", metavar="NAME")
+    parser = add_verb(actions, "hosts", show_hosts, "check the managers, and print their addresses and host keys")
+    parser.set_defaults(find_addresses=dict)
+    add_json(parser)
+
+
+def add_key(
+    agent: Agent,
+    console: Console,
+    name: str,
+    key: str,
+    role: str,
+    stacks: list[str],
+    allow: list[str] | None,
+    expires: str | None,
+    replace: bool,
+    find_addresses: FindAddresses,
+) -> None:
+    """Let an ssh key log in on every manager, with a role for some stacks.
+
+    swarm access add ci --key ci.pub --role deploy --stack shop
+    swarm access add anna --key anna.pub --role view --stack shop --stack blog --expires 90d
+    """
+    grant = {"Role": role, "Stacks": stacks, "Allow": allow or []}
+    body = {"Name": name, "PublicKey": _public_key(key), "Grant": grant, "ExpiresAt": _expiry(expires)}
+    answer = agent.json(f"{KEYS}?replace={int(replace)}", body)
+    if answer["Before"] is None:
+        console.print(f"added access key {name} ({answer['Key']['Fingerprint']})")
+    elif answer["Changes"]:
+        console.print(f"changed access key {name}: {'; '.join(answer['Changes'])}")
+    else:
+        console.print(f"access key {name} is unchanged")
+    for warning in answer["Warnings"]:
+        console.print(f"warning: {warning}", style="yellow")
+    console.print(f"The role limits the user {USER}. Where the key logs in as another user, it keeps those rights.")
+    show_hosts(agent, console, as_json=False, find_addresses=find_addresses)
+
+
+def _public_key(file: str) -> str:
+    """A private key must not leave this machine."""
+    from swarm_agent.pki.ssh_keys import read_public_key  # its library would slow down every other command
+
+    try:
+        data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+        return read_public_key(data.decode("utf-8-sig", errors="replace"))
+    except OSError as error:  # without the name, which may be a key
+        raise CommandError(f"--key: cannot read the file: {error.strerror}") from None
+    except ValueError as error:
+        raise CommandError(f"--key {file}: {error}") from None
+
+
+def _expiry(text: str | None) -> str:
+    if text is None or text == "never":
+        return ""
+    if re.match(r"\d{4}-", text):
+        return text  # the cluster reads it
+    try:
+        life = read_duration(text)
+    except ValueError:
+        life = 0
+    if not life:
+        raise CommandError(f"--expires {text!r}: write a duration such as 90d, a date such as 2030-01-31, or never")
+    return rfc3339(time.time_ns() + life)
+
+
+def list_keys(agent: Agent, console: Console, as_json: bool) -> None:
+    keys, table = agent.json(KEYS), TextTable("NAME", "ROLE", "STACKS", "ALLOW", "EXPIRES", "FINGERPRINT")
+    for key in keys:
+        grant, end = key["Grant"], f"{key['ExpiresAt'][:19]}Z" if key["ExpiresAt"] else "never"
+        expires = "expired" if key["Expired"] else end
+        stacks, allow = ", ".join(grant["Stacks"]), ", ".join(grant["Allow"])
+        table.add_row(key["Name"], grant["Role"], stacks, allow, expires, key["Fingerprint"])
+    if as_json:
+        console.print_json(data=keys)
+    else:
+        console.print(table if keys else "there are no access keys")
+
+
+def remove_key(agent: Agent, console: Console, name: str) -> None:
+    agent.call("DELETE", f"{KEYS}/{quote(name, safe='')}")
+    console.print(f"removed access key {name}")
+
+
+def show_hosts(agent: Agent, console: Console, as_json: bool, find_addresses: FindAddresses) -> None:
+    """Check that each manager lets access keys log in, and print the variables that lead a pipeline to them.
+
+    It fails if no manager does, or if none tells its host keys.
+    """
+    logins, reached = agent.json(LOGINS), find_addresses()
+    verdicts, urls, known_hosts = [], [], []
+    for login in logins:
+        verdicts += _verdict(login, is_reached=login.get("Node") in reached)
+        host, port = reached.get(login.get("Node")) or (login.get("Address", ""), login.get("Port", SSH_PORT))
+        if keys := login.get("HostKeys"):  # without them, ssh would refuse the manager
+            urls.append(_url(host, port))
+            known_hosts += [f"{host if port == SSH_PORT else f'[{host}]:{port}'} {key}" for key in keys]
+    hosts, known = ",".join(urls), "\n".join(known_hosts)
+    if as_json:
+        console.print_json(data={**({"Host": hosts, "KnownHosts": known} if urls else {}), "Managers": logins})
+    else:
+        console.print("\n".join(["", *verdicts]))
+    if all(login.get("Problems") for login in logins):
+        raise CommandError("no manager lets access keys log in", remedy="repair that, and run `swarm access hosts`")
+    if all(login.get("Problems") or not login.get("HostKeys") for login in logins):
+        raise CommandError("no usable manager told its host keys; the access keys stay, so run `swarm access hosts`")
+    if not as_json:
+        console.print("\nSet these variables, and put the private key into SWARM_SSH_KEY.")
+        console.print("If clients reach a manager at another address or port, change it in both.\n")
+        console.print(f"SWARM_HOST='{hosts}'\nSWARM_KNOWN_HOSTS='{known}'")
+
+
+def _verdict(login: Login, *, is_reached: bool) -> list[str]:
+    lines = [f"keys cannot log in: {problem}" for problem in login.get("Problems", ())]
+    lines += [f"not checked: {reason}" for reason in login.get("Unchecked", ())]
+    if not login.get("HostKeys"):
+        lines.append("its host keys are unknown, so the variables leave it out")
+    elif not lines:
+        lines.append("it has the keys, and sshd's settings allow them")
+    if login.get("HostKeys") and not is_reached:
+        lines.append(f"the variables have its address in the cluster, {login.get('Address', '')}, which may be private")
+    return [f"{login['Hostname']}: {line}" for line in lines]
+
+
+def _url(address: str, port: int) -> str:
+    host = f"[{address}]" if ":" in address else address
+    return f"ssh://{USER}@{host}" if port == SSH_PORT else f"ssh://{USER}@{host}:{port}"

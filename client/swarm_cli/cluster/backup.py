@@ -1,0 +1,140 @@
+"""`swarm volume backup`, `backups` and `restore`."""
+
+from __future__ import annotations
+
+import time
+from urllib.parse import quote
+
+from rich.console import Console
+
+from swarm_agent.model.words import size_text
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_json, add_verb
+
+from . import backup_jobs as jobs
+from . import recover
+from .backup_jobs import Json
+from .client import Agent, CommandError
+from .volume_tasks import await_tasks
+
+
+def add_commands(actions: Commands) -> None:
+    parser = add_verb(actions, "backup", backup, "back up a volume now")
+    parser.add_argument("name", metavar="VOLUME")
+    either = parser.add_mutually_exclusive_group()
+    either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
+    either.add_argument("--cancel", action="store_true", help="end the volume's running backup or restore instead")
+    parser = add_verb(actions, "backups", backups, "list the backups of a volume")
+    add_json(parser)
+    parser.add_argument("name", metavar="VOLUME")
+    parser = add_verb(actions, "restore", restore, "restore a backup")
+    parser.add_argument("name", metavar="VOLUME")
+    parser.add_argument("snapshot", metavar="BACKUP", nargs="?", default="", help="its id (default: the newest)")
+    parser.add_argument("--to", metavar="NEW_VOLUME", default="", help="create this volume, and leave VOLUME alone")
+    parser.add_argument("--node", default="", help="the host that gets the data (default: the owner)")
+    parser.add_argument("--yes", action="store_true", help="replace the volume's data without asking")
+    recover.add_commands(actions)
+    parser = add_verb(actions, "handover", handover, "wait until other hosts keep a drained host's backups")
+    parser.add_argument("node", metavar="NODE")
+    parser.add_argument("--wait", type=int, default=300, metavar="SECONDS", help="the limit (default: %(default)s)")
+
+
+def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) -> None:
+    """Back up a volume as its service's labels say, together with the other volumes of its task.
+
+    The backup goes on if you interrupt this command.
+    """
+    if cancel:
+        agent.call("DELETE", jobs.path(name, "backups"))
+        console.print(f"{name}: cancelled")
+        return
+    started = jobs.start(agent, console, name, "backups", {"Init": init})
+    errors = []
+    for volume in sorted(started["Volumes"], key=lambda volume: volume != name):
+        outcome = jobs.wait(agent, console, volume, started["Job"])
+        if written := outcome.get("Snapshot"):
+            console.print(f"{volume}: saved {size_text(written['Size'])} as backup {written['ID'][: jobs.ID]}")
+        if outcome.get("Error"):
+            errors.append(f"{volume}: {outcome['Error']}")
+        elif warning := agent.json(jobs.path(volume, "backups"))["Health"].get("Warning"):
+            console.print(f"Warning: {warning}")
+    if errors:
+        raise CommandError("\n".join(errors))
+
+
+def backups(agent: Agent, console: Console, name: str, as_json: bool) -> None:
+    """List the backups in a volume's repository, newest first."""
+    if not (running := agent.json(jobs.path(name, "backups")).get("Job")) or running["Action"] == "list":
+        jobs.refresh(agent, Console(quiet=True) if as_json else console, name)
+    found = agent.json(jobs.path(name, "backups"))
+    if as_json:
+        console.print_json(data=found)
+        return
+    console.print(_table(found))
+    console.print(f"\nRepository: {found['Repository']}")
+    for copy in found.get("Copies", ()):
+        console.print(f"  {jobs.place(copy)}")
+    if job := found.get("Job"):
+        console.print(f"A {job['Action']} runs since {jobs.moment(job['StartedAt'])}. The list is from before it.")
+    if next_at := found["Health"].get("NextAt"):
+        console.print(f"Next backup: {jobs.moment(next_at)}")
+    for text in filter(None, map(found["Health"].get, ("Problem", "Warning"))):
+        console.print(f"Warning: {text}")
+
+
+def _table(found: Json) -> TextTable:
+    table = TextTable("ID", "TIME", "AGE", "CONTENT", "SIZE", "NOTE")
+    for one in (*found["Snapshots"], *found.get("Elsewhere", ())):
+        note = "" if one.get("Series") == found["Series"] else "earlier data of this name"
+        if host := one.get("Hostname"):
+            note = "; ".join(filter(None, (note, f"only on {host}")))
+        if place := "the off-site copy" if one.get("Offsite") else one.get("Repository"):
+            note = "; ".join(filter(None, (note, f"in {place}")))
+        note = "; ".join(filter(None, (note, found.get("Notes", {}).get(one["ID"]))))
+        when = jobs.moment(one["Time"]), jobs.age(one["Time"])
+        table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
+    return table
+
+
+def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, node: str, yes: bool) -> None:
+    """Replace a volume's data with a backup, or with --to create a new volume from it.
+
+    The task runs until the backup is downloaded and verified. Then it restarts, and its former data is set aside.
+    The command returns when the task runs again.
+    The output of a backup command can only go to a new volume, as the file `dump`; `volume dump` prints it.
+    """
+    request: Json = {"Snapshot": snapshot, "To": to, "Node": node}
+    try:
+        jobs.refresh(agent, console, name, node)
+    except CommandError as error:
+        if not snapshot or error.status:
+            raise
+        console.print(f"Warning: {error}")  # the named backup may be in a place that has answered
+    plan = agent.json(jobs.path(name, "restore"), {**request, "DryRun": True})
+    what, host = jobs.described(plan["Snapshot"]), plan["Hostname"]
+    request |= {"Snapshot": plan["Snapshot"]["ID"]}
+    if not to:
+        console.print(f"Volume {name} on {host} goes back to {what}.")
+        console.print("Its tasks restart without what they wrote since then. The present data is set aside.")
+        for warning in plan.get("Warnings", ()):
+            console.print(f"Warning: {warning}")
+        jobs.ask_consent("Restore it?", given=yes)
+        request |= {"ReplaceGeneration": plan.get("Generation", 0)}
+    host = jobs.run(agent, console, name, "restore", request)["Hostname"]
+    inside = ", as the file `dump`" if plan["Snapshot"]["Dump"] else ""
+    console.print(f"{to or name} on {host} holds {what}{inside}")
+    await_tasks(agent, console, [to or name], "the backup is restored")
+
+
+def handover(agent: Agent, console: Console, node: str, wait: int) -> None:
+    """Wait until a drained host has passed on its copies of the repository `cluster`. remove_node.yml runs this."""
+    deadline = time.monotonic() + wait
+    while left := agent.json(f"/swarm-agent/v1/handover/{quote(node, safe='')}"):
+        if time.monotonic() > deadline:
+            raise CommandError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
+        time.sleep(1)
+    warnings = agent.json(f"/swarm-agent/v1/volume-warnings?node={quote(node, safe='')}")
+    in_folders = [it["Text"] for it in warnings if it.get("Backups")]
+    for text in in_folders:
+        console.print(f"Warning: {text}")
+    console.print(f"no {'other ' if in_folders else ''}backup depends on {node}")

@@ -1,0 +1,255 @@
+"""The commands about the cluster's services and nodes: `status`, `explain`, `rebalance` and `update`."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from json import dumps
+from typing import Any
+from urllib.parse import quote
+
+from rich.console import Console
+
+from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
+from swarm_agent.model.service.extensions import REBALANCE
+from swarm_agent.model.words import counted
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_json, add_verb
+
+from . import quorum
+from .client import Agent, CommandError
+from .encryption import show_encryption
+from .losses import show_losses
+from .problems import ERROR, WARNING, ProblemList, read_problems, require_none, show_problems
+from .task_counts import running_counts
+
+NODES = 20  # maximum number of nodes that `explain` shows
+INFO_SECONDS = 10.0  # /info needs the engine, which may hang
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "status", status, "show the problems, this host's state, the nodes and the services")
+    add_json(parser)
+    parser.add_argument(
+        "--check",
+        nargs="?",
+        const=WARNING,
+        choices=(WARNING, ERROR),
+        help="exit with 1 if there is a problem (or only an error), or if that is unknown",
+    )
+
+    parser = add_verb(commands, "explain", explain, "explain the state of a service, task or node")
+    subject = parser.add_mutually_exclusive_group(required=True)
+    subject.add_argument(
+        "term", metavar="SERVICE|TASK|NODE", nargs="?", help="a name, an id, an id prefix, or SERVICE.SLOT"
+    )
+    subject.add_argument(
+        "--lose",
+        metavar="HOST",
+        nargs="*",
+        action="extend",
+        help="predict the loss of these hosts at once, of `all`, or of each",
+    )
+    parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="kind of object to explain")
+    parser.add_argument("--json", action="store_true", help="print the agent's response as JSON")
+
+    parser = add_verb(commands, "rebalance", rebalance, "spread tasks over the nodes again")
+    parser.add_argument("service", metavar="SERVICE", nargs="?", default="", help="rebalance only this service")
+    parser.add_argument("--dry-run", action="store_true", help="show the planned moves; change nothing")
+    parser.add_argument("--auto", choices=("on", "off"), help="turn automatic rebalancing on or off")
+
+    parser = add_verb(commands, "update", update, "pause or continue the update of a service")
+    parser.add_argument("action", choices=("pause", "continue"))
+    parser.add_argument("service", metavar="SERVICE", help="name or id")
+
+
+def status(agent: Agent, console: Console, as_json: bool = False, check: str | None = None) -> None:
+    """Show the cluster in one screen, as this host sees it. The problems come first."""
+    if report := quorum.without_leader(agent):
+        quorum.refuse(report, console, as_json)
+    found = read_problems(agent)
+    if as_json:
+        _show_json(agent, console, found)
+    else:
+        show_problems(found, console)
+        _show_state(agent, console, _this_host(agent, found))
+    if check:
+        require_none(found, check)
+
+
+def _this_host(agent: Agent, found: ProblemList) -> dict[str, Any]:
+    """The section "Swarm" of /info. A manager can show the cluster even if its engine does not answer."""
+    if found.unknown:
+        return dict(agent.json("/info")["Swarm"])
+    try:
+        return dict(replace(agent, timeout=INFO_SECONDS).json("/info")["Swarm"])
+    except CommandError as error:
+        return {"LocalNodeState": "unknown", "ControlAvailable": True, "Error": f"cannot ask its engine: {error}"}
+
+
+def _show_json(agent: Agent, console: Console, found: ProblemList) -> None:
+    swarm = _this_host(agent, found)
+    lists = {"Nodes": "/nodes", "Services": "/v1.41/services?status=true"} if swarm.get("ControlAvailable") else {}
+    problems = None if found.unknown else found.problems
+    console.print_json(data={"Problems": problems, "Host": swarm, **{key: agent.json(it) for key, it in lists.items()}})
+
+
+def _show_state(agent: Agent, console: Console, swarm: dict[str, Any]) -> None:
+    console.print(f"this host: {swarm['LocalNodeState']}")
+    if swarm.get("Error"):
+        console.print(f"error: {split_code(swarm['Error'])[1]}")
+    if swarm.get("NodeID"):
+        console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
+    elif not swarm.get("ControlAvailable"):
+        return
+    if levels := agent.optional("/swarm-agent/v1/level"):
+        console.print(
+            f"feature level: cluster {levels.get('Cluster') or 'unknown'}, this host's agent {levels['Agent']}"
+        )
+    if not swarm.get("ControlAvailable"):
+        managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
+        console.print(f"role: worker; managers: {managers}")
+        if not swarm.get("Error") and not (agent.optional(quorum.PATH) or {}).get("HasLeader", True):
+            console.print(f"it reaches no leader. {WAY_TO_QUORUM}")
+    else:
+        console.print(f"\n{nodes_table(agent)}\n\n{services_table(agent)}\n")
+        show_encryption(agent, console)
+
+
+def nodes_table(agent: Agent) -> TextTable:
+    """All nodes, managers first."""
+    table = TextTable("NODE", "ADDRESS", "STATE", "AVAILABILITY", "MANAGER", "AGENT", "LEVEL")
+    for node in sorted(agent.json("/nodes"), key=lambda node: ("ManagerStatus" not in node, _hostname(node))):
+        manager = node.get("ManagerStatus", {})
+        role = "leader" if manager.get("Leader") else manager.get("Reachability", "")
+        status, spec = node["Status"], node["Spec"]
+        about = node["Description"].get("Agent") or {}
+        table.add_row(
+            _hostname(node),
+            status.get("Addr", ""),
+            status["State"],
+            spec.get("Availability", ""),
+            role,
+            about.get("Version", ""),
+            str(about.get("FeatureLevel", "")),
+        )
+    return table
+
+
+def services_table(agent: Agent) -> TextTable:
+    """A table of all services with their task counts and update status."""
+    table = TextTable("SERVICE", "MODE", "RUNNING", "IMAGE", "UPDATE")
+    services = sorted(agent.json("/v1.41/services?status=true"), key=lambda service: service["Spec"]["Name"])
+    nodes = agent.json("/nodes")
+    running = running_counts(services, nodes, lambda filters: agent.json(f"/tasks?filters={quote(dumps(filters))}"))
+    for service, count in zip(services, running, strict=True):
+        spec, status = service["Spec"], service.get("ServiceStatus", {})
+        mode = next(iter(spec["Mode"]), "")
+        counts = f"{count}/{status.get('DesiredTasks', 0)}"
+        image = short_image(spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""))
+        update = service.get("UpdateStatus", {})
+        progress = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)
+        table.add_row(spec["Name"], mode, counts, image, progress)
+    return table
+
+
+def short_image(image: str) -> str:
+    """An image without its digest. If no tag says which build it is, the first 12 digits stay."""
+    name, _, digest = image.partition("@")
+    if digest and ":" in name.rpartition("/")[2]:
+        return name
+    return re.sub(r"(?<=:)([0-9a-f]{12})[0-9a-f]{52,}$", r"\1", image)
+
+
+def _hostname(node: dict[str, dict[str, str]]) -> str:
+    return node["Description"].get("Hostname", "")
+
+
+def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lose: list[str] | None = None) -> None:
+    """Explain why a task waits, why it was moved or replaced, why a node is empty.
+
+    swarm explain web                   whether it matches its spec, why tasks wait, which were replaced and why
+    swarm explain web.2                 the newest task in this slot
+    swarm explain web.2.k3jx…           one task (also by id or id prefix)
+    swarm explain --kind node web       the node, if a service has the same name
+    swarm explain --lose host2          what its loss would cost, and the remedies; changes nothing
+    swarm explain --lose host1 host2    the same for both at one time
+    swarm explain --lose all            what would be left off the site
+    """
+    if lose is not None:
+        if kind:
+            raise CommandError("--kind does not apply to --lose")
+        show_losses(agent, console, lose, json)
+        return
+    answer = agent.json(f"/swarm-agent/v1/explain/{quote(term, safe='')}" + (f"?kind={kind}" if kind else ""))
+    if json:
+        console.print_json(data=answer)
+        return
+    lines = [f"{answer['Kind']} {answer['Name']} ({answer['ID'][:12]})", *(f"  {fact}" for fact in answer["Facts"])]
+    if answer["Nodes"]:
+        lines.append("\ncandidate nodes:")
+        for node in answer["Nodes"][:NODES]:
+            lines.append(f"  {node['Hostname']}: {'; '.join(node['Objections']) or 'can run the task'}")
+        if len(answer["Nodes"]) > NODES:
+            lines.append(f"  and {len(answer['Nodes']) - NODES} more (--json shows all)")
+    console.print("\n".join(lines))
+    if answer["Story"]:
+        console.print()
+        console.print(history_table(answer["Story"]))
+
+
+def history_table(steps: list[dict[str, Any]]) -> TextTable:
+    """A table of tasks and why each was created, newest first."""
+    table = TextTable("CREATED", "TASK", "NODE", "STATE", "WHY")
+    for step in steps:
+        name, _, task_id = step["Name"].rpartition(".")
+        state, wanted = step["State"], step["DesiredState"]
+        state = state if state == wanted else f"{state}, wanted {wanted}"
+        made = step["CreatedAt"][:19].replace("T", " ")
+        table.add_row(made, f"{name}.{task_id[:12]}", step.get("Hostname", ""), state, step["Why"])
+    return table
+
+
+def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto: str | None) -> None:
+    """Spread the tasks of replicated services over the nodes again, one by one.
+
+        swarm rebalance --dry-run          show what would move, and why; change nothing
+        swarm rebalance                    move tasks, except those that keep data on their node
+        swarm rebalance web                move tasks of this service, even if they keep data on their node
+        swarm rebalance --auto on|off      rebalance automatically and gradually when nodes join or leave
+
+    A service that updates start-first is moved start-first. `swarm explain SERVICE` shows the progress.
+    """
+    if auto is not None:
+        if service or dry_run:
+            raise CommandError(
+                "--auto applies to the whole cluster", remedy="do not combine it with a service or --dry-run"
+            )
+        agent.set_label(REBALANCE, "auto" if auto == "on" else "")
+        console.print(f"automatic rebalancing is {auto}")
+        return
+    answer = agent.json("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
+    moves = answer["Moves"]
+    if moves:
+        table = TextTable("SERVICE", "SLOT", "FROM", "TO", "REASON")
+        for move in moves:
+            table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
+        console.print(table)
+        console.print("TO is a forecast: the scheduler may choose another node that fits as well")
+    one = len(moves) == 1
+    word = "would be moved" if dry_run else "is being moved" if one else "are being moved, one at a time per service"
+    balanced = f"{service} is balanced" if service else "all services are balanced"
+    nothing = "nothing to move now" if answer["LeftAlone"] else balanced
+    console.print(f"{counted(len(moves), 'task')} {word}" if moves else nothing)
+    for left in answer["LeftAlone"]:
+        console.print(f"left alone: {left['Service']}: {left['Reason']}")
+
+
+def update(agent: Agent, console: Console, action: str, service: str) -> None:
+    """Pause or resume a service's update.
+
+    Updated tasks keep the new version. The others keep the old one until the update continues.
+    `docker service rollback SERVICE` reverts a paused update.
+    """
+    agent.call("POST", f"/swarm-agent/v1/services/{quote(service, safe='')}/{action}")
+    console.print(f"the update of {service} {'is paused' if action == 'pause' else 'continues'}")

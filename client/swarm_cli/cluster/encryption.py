@@ -1,0 +1,144 @@
+"""`swarm encryption`: shows and changes whether the cluster encrypts all traffic between its hosts."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from rich.console import Console
+
+from swarm_agent.model.network.encryption import LABEL, OFF, ON
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_json, add_verb
+
+from .client import Agent, CommandError
+
+PATH = "/swarm-agent/v1/encryption"
+POLL = 0.25  # seconds
+PROGRESS = 10.0  # seconds between lines while the command waits
+CLEAR_PATIENCE = 15.0  # seconds without a further answer in clear text, after which `off` gives up
+DOES = {
+    "off": "sends clear text",
+    "prepared": "sends clear text, accepts both",
+    "sending": "encrypts, accepts both",
+    "on": "encrypts, refuses clear text",
+    "unknown": "unknown: the host is not ready",
+}
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "encryption", encryption, "show or change the encryption of traffic between hosts")
+    parser.add_argument("setting", nargs="?", choices=(ON, OFF), help="the new setting")
+    parser.add_argument(
+        "--timeout", type=int, default=60, metavar="SECONDS", help="how long to wait for the hosts (default: 60)"
+    )
+    add_json(parser)
+
+
+def encryption(agent: Agent, console: Console, setting: str | None, timeout: int, as_json: bool) -> None:
+    """Show or change the encryption of all traffic between hosts: overlay networks, published ports and routes.
+
+        swarm encryption          what each host does
+        swarm encryption on       needs 4790/udp between all hosts; tests that before the first packet goes there
+        swarm encryption off      needs 4789/udp between all hosts; turns it on again if they get no answer there
+
+    A change restarts no task and keeps open connections.
+    """
+    report = _read(agent)
+    if setting is not None:
+        can_return, progress = _is_done(report, ON), None if as_json else console
+        if report["Setting"] != setting:
+            agent.set_label(LABEL, setting)
+        report = _wait(agent, progress, setting, timeout, CLEAR_PATIENCE if can_return else timeout)
+        if report["Blocked"] and can_return:
+            agent.set_label(LABEL, ON)
+            after = _wait(agent, progress, ON, timeout, timeout)
+            outcome = "is on again" if _is_done(after, ON) else f"is turning on again ({_obstacles(after)})"
+            raise CommandError(f"cannot turn encryption off, because {report['Blocked']}. Encryption {outcome}")
+    if as_json:
+        console.print_json(data=report)
+    else:
+        table = TextTable("HOST", "ADDRESS", "DOES", "WIREGUARD")
+        for node in report["Nodes"]:
+            wireguard = node["Driver"] or ("unused" if node["CanEncrypt"] else "missing")
+            table.add_row(node["Hostname"], node["Address"], DOES[node["Stage"]], wireguard)
+        console.print(table)
+        _show(console, report)
+        for problem in report["Problems"]:
+            console.print(f"  {problem}")
+    if setting is not None and not _is_done(report, setting):
+        raise CommandError(
+            f"encryption is not {setting} for all hosts after {timeout} s: {_obstacles(report)}. "
+            "The cluster keeps the setting, and goes on when it can"
+        )
+
+
+def show_encryption(agent: Agent, console: Console) -> None:
+    """The lines of `status`, which lists the problems itself. An older agent has none."""
+    if report := agent.optional(PATH):
+        _show(console, report)
+
+
+def of_this_host(told: dict[str, Any] | None) -> str:
+    """What a host does, from the field `encryption` of its mesh report."""
+    if not told:
+        return f"{DOES[OFF]}, except on networks with the option encrypted"
+    parts = [DOES[told["Stage"]] + (f" ({told['Driver']})" if told.get("Driver") else "")]
+    if told.get("Silent"):
+        parts.append(f"no answer from {', '.join(told['Silent'])}")
+    return "; ".join(filter(None, [*parts, told.get("Problem")]))
+
+
+def _read(agent: Agent) -> dict[str, Any]:
+    try:
+        return dict(agent.json(PATH))
+    except CommandError as error:
+        if error.status == 404:
+            raise CommandError(
+                "this cluster's agent is too old to encrypt all traffic", remedy="run `swarm upgrade`"
+            ) from None
+        raise
+
+
+def _wait(agent: Agent, console: Console | None, setting: str, timeout: int, patience: float) -> dict[str, Any]:
+    """The report when all hosts follow the setting, at the timeout, or when the same hosts were blocked for
+    `patience` seconds."""
+    began = told = changed = time.monotonic()
+    blocked = ""
+    while not _is_done(report := _read(agent), setting) and time.monotonic() - began < timeout:
+        if report["Blocked"] != blocked:
+            blocked, changed = report["Blocked"], time.monotonic()
+        elif blocked and time.monotonic() - changed >= patience:
+            break
+        if console is not None and time.monotonic() - told >= PROGRESS:
+            told = time.monotonic()
+            console.print(f"waiting: {_obstacles(report)}")
+        time.sleep(POLL)
+    return report
+
+
+def _is_done(report: dict[str, Any], setting: str) -> bool:
+    return report["Setting"] == setting and report["Settled"] and not report["Problems"]
+
+
+def _obstacles(report: dict[str, Any]) -> str:
+    unconfirmed = f"no confirmation from {', '.join(report['WaitingFor']) or 'the leader'}"
+    return "; ".join(filter(None, [report["Blocked"], *report["Problems"]])) or unconfirmed
+
+
+def _show(console: Console, report: dict[str, Any]) -> None:
+    console.print(f"encryption between hosts: {summary(report)}")
+    if report["Blocked"]:
+        console.print(f"  {report['Blocked']}")
+    if report["Warning"]:
+        console.print(f"  {report['Warning']}; `swarm encryption on` ends that")
+
+
+def summary(report: dict[str, Any]) -> str:
+    """The setting, and how far the hosts follow it."""
+    setting = report["Setting"] or OFF
+    if report["Stage"] != setting:
+        clear = "" if report["Stage"] == ON else "; traffic may be in clear text"
+        return f"turning {setting}{clear}"
+    unconfirmed = [node["Hostname"] for node in report["Nodes"] if node["Stage"] != setting]
+    return f"{ON}, but not confirmed by {', '.join(unconfirmed)}" if setting == ON and unconfirmed else setting

@@ -1,0 +1,151 @@
+"""`swarm image`: show which hosts have an image, and distribute images in advance.
+
+    swarm image ls                     all images of all hosts
+    swarm image ls app:1               this image on each host, or why it is missing
+    swarm image copies                 the needed images that no registry has, and the hosts that keep them
+    swarm image push app:1             send it to all hosts now, before a service needs it
+    swarm image push app:1 host2       only to this host
+    swarm image push app:1 --from host3    use a worker's image; hosts trust a worker's image only with --from
+    swarm image sharing on|off         enable or disable image sharing between hosts
+
+Services need none of this: a host that lacks the image of a task gets it from other hosts.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+from urllib.parse import quote
+
+from rich.console import Console
+
+from swarm_agent.model.image.images import SHARING
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.words import counted, size_text
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from .client import Agent, CommandError
+
+ID = 12  # characters of an image's id that are shown
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "image", "show and distribute images", __doc__)
+    parser = add_verb(actions, "ls", ls, "list the images of all hosts")
+    add_json(parser)
+    parser.add_argument("image", metavar="IMAGE", nargs="?", default="", help="show only this image, for each host")
+    parser = add_verb(actions, "copies", copies, "show which hosts keep the images that no registry has")
+    add_json(parser)
+    parser.add_argument("--without", metavar="NODE", default="", help="fail if only this host has a service's image")
+    parser.add_argument("--wait", metavar="SECONDS", type=int, default=0, help="wait this long for copies under way")
+    parser = add_verb(actions, "push", push, "send an image to hosts")
+    parser.add_argument("image", metavar="IMAGE", help="an image on a manager, or on the --from node")
+    parser.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
+    parser.add_argument("--from", dest="source", metavar="NODE", default="", help="source node (default: a manager)")
+    parser = add_verb(actions, "sharing", sharing, "turn image sharing between hosts on or off")
+    parser.add_argument("state", choices=("on", "off"))
+
+
+def sharing(agent: Agent, console: Console, state: str) -> None:
+    agent.set_label(SHARING, "off" if state == "off" else "")
+    console.print(f"image sharing is {state}")
+
+
+def ls(agent: Agent, console: Console, image: str, as_json: bool) -> None:
+    found = agent.json(f"/swarm-agent/v1/images?name={quote(image, safe='')}")
+    if as_json:
+        console.print_json(data=found)
+    else:
+        console.print(hosts(found) if image else images(found))
+
+
+def copies(agent: Agent, console: Console, as_json: bool, without: str, wait: int) -> None:
+    """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare of
+    each, outside their engines."""
+    if (agent.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
+        console.print("[]" if as_json else "The cluster keeps no spares until all its hosts are upgraded.")
+        return
+    deadline = time.monotonic() + wait
+    while True:
+        found = agent.json(f"/swarm-agent/v1/images/copies?without={quote(without, safe='')}")
+        if time.monotonic() >= deadline or all(one["State"] not in ("checking", "copying") for one in found):
+            break
+        time.sleep(0.5)
+    if as_json:
+        console.print_json(data=found)
+    else:
+        console.print(spares(found))
+    for one in found if without else ():
+        if one["Services"] and not one["Hosts"] and one["State"] != "checking":
+            raise CommandError(
+                f"only this host has {one['Reference']}, which {', '.join(one['Services'])} needs: {one['Reason']}"
+            )
+
+
+def spares(found: list[dict[str, Any]]) -> TextTable:
+    table = TextTable("IMAGE", "IMAGE ID", "NEEDED BY", "SPARES", "STATE")
+    for one in found:
+        name, _, digest = one["Reference"].partition("@")
+        users, state = (
+            ", ".join(one["Services"]) or "a rollback",
+            ": ".join(filter(None, (one["State"], one["Reason"]))),
+        )
+        table.add_row(name, short(digest), users, ", ".join(one["Spares"]), state)
+    return table
+
+
+def hosts(found: list[dict[str, Any]]) -> TextTable:
+    """A table of one image's state on each host."""
+    table = TextTable("HOST", "IMAGE ID", "SIZE", "STATE")
+    for one in found:
+        state = one.get("Error") or "present"
+        if one.get("Spare"):
+            state = "present, with a spare" if one.get("ID") else "a spare"
+        table.add_row(one["Hostname"], short(one.get("ID", "")), size(one["Size"]), state)
+    return table
+
+
+def images(found: list[dict[str, Any]]) -> TextTable:
+    """All images with their hosts."""
+    rows: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    for one in found:
+        for tag in one["Tags"] or (["<none>"] if one.get("ID") else []):
+            rows.setdefault((tag, one["ID"]), []).append(one)
+    table = TextTable("IMAGE", "IMAGE ID", "SIZE", "HOSTS")
+    for (tag, image), reports in sorted(rows.items()):
+        amount = max(one["Size"] for one in reports)  # engines count the same image differently
+        table.add_row(tag, short(image), size(amount), ", ".join(sorted(one["Hostname"] for one in reports)))
+    for one in found:
+        if one.get("Error"):
+            table.add_row("", "", "", f"{one['Hostname']}: {one['Error']}")
+    return table
+
+
+def push(agent: Agent, console: Console, image: str, nodes: list[str], source: str) -> None:
+    """Start the distribution and wait for all hosts to finish. The command fails if any host fails."""
+    request = {"Reference": image, "Nodes": nodes, "Source": source, "Start": True}
+    reported: dict[str, str] = {}
+    while True:
+        outcome = agent.json("/swarm-agent/v1/images/push", request)["Outcome"]
+        for host, result in sorted(outcome.items()):
+            if result and host not in reported:
+                reported[host] = result
+                console.print(f"{host}: {'has it' if result == 'done' else result}")
+        if len(reported) == len(outcome):
+            break
+        request["Start"] = False
+        time.sleep(0.5)
+    failed = sorted(host for host, result in reported.items() if result != "done")
+    if failed:
+        raise CommandError(
+            f"{len(failed)} of {counted(len(reported), 'host')} did not get {image}: {', '.join(failed)}"
+        )
+
+
+def short(image: str) -> str:
+    return image.removeprefix("sha256:")[:ID]
+
+
+def size(amount: int) -> str:
+    return size_text(amount) if amount else ""

@@ -1,0 +1,94 @@
+"""`swarm notify`: who is told about problems."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import re
+import secrets
+import sys
+from pathlib import Path
+
+from rich.console import Console
+
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.notification.notify_settings import AFTER, NAME, SECRET, read_addresses
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from .client import Agent, CommandError
+
+PATH = "/swarm-agent/v1/notifications"
+_OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "notify", "send problems by mail, to a chat or to a webhook")
+    parser = add_verb(actions, "set", set_addresses, "replace the addresses")
+    parser.add_argument("file", metavar="FILE", help="one address on each line; - reads the standard input")
+    parser.add_argument("--after", metavar="DURATION", help="how long a problem must last (at first: 2m)")
+    parser.add_argument("--name", help="the cluster's name in each title (at first: swarm)")
+    add_verb(actions, "test", send_test, "send a test to each address")
+    add_json(add_verb(actions, "ls", list_receivers, "list the receivers"))
+    add_verb(actions, "off", turn_off, "send no more notifications")
+
+
+def set_addresses(agent: Agent, console: Console, file: str, after: str | None, name: str | None) -> None:
+    """Store the addresses as a secret, and send the cluster's problems to them.
+
+    mailtos://USER:PASSWORD@smtp.example.com?from=cluster@example.com&to=team@example.com
+    ntfys://ntfy.example.com/TOPIC
+    heartbeat=https://monitor.example.com/ping/TOKEN
+    """
+    try:
+        data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+        addresses = read_addresses(data.decode(errors="replace"))
+    except OSError as error:  # without the name, which may be an address
+        raise CommandError(f"cannot read the file with the addresses: {error.strerror}") from None
+    except ValueError as error:
+        raise CommandError(f"{file}: {error}") from None
+    labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
+    if agent.json("/swarm-agent/v1/level").get("Cluster", 0) < V0_6:  # an older leader would store and ignore them
+        raise CommandError(f"notifications need feature level {V0_6}", remedy="upgrade all hosts")
+    secret = f"notify-{secrets.token_hex(6)}"
+    agent.call("POST", "/secrets/create", {"Name": secret, "Data": base64.b64encode(data).decode()})
+    _switch(agent, {**labels, SECRET: secret})
+    console.print(f"notifications go to {', '.join(one.name for one in addresses)}; try them with `swarm notify test`")
+
+
+def turn_off(agent: Agent, console: Console) -> None:
+    """Send no more messages and no heartbeat."""
+    _switch(agent, {SECRET: ""})
+    console.print("notifications are off")
+
+
+def _switch(agent: Agent, labels: dict[str, str]) -> None:
+    """Set the labels, and remove the secret of this command that is left over."""
+    former, unused = (agent.json("/swarm")["Spec"].get("Labels") or {}).get(SECRET, ""), labels[SECRET]
+    try:
+        agent.set_labels(labels)
+        unused = former
+    finally:
+        if _OWN_SECRET.fullmatch(unused):
+            with contextlib.suppress(CommandError):  # the cluster refuses while it is in use
+                agent.call("DELETE", f"/secrets/{unused}")
+
+
+def send_test(agent: Agent, console: Console) -> None:
+    """Let the leader send a message to each receiver, and a heartbeat. Fails if one is not accepted."""
+    results = agent.json(f"{PATH}/test", {})
+    for one in results:
+        console.print(f"{one['Name']}: {one['Error'] or 'sent'}")
+    if failed := [one["Name"] for one in results if one["Error"]]:
+        raise CommandError(f"the test did not reach {', '.join(failed)}")
+
+
+def list_receivers(agent: Agent, console: Console, as_json: bool) -> None:
+    """List each receiver with its open problems and its last error. The addresses stay secret."""
+    receivers, table = agent.json(PATH), TextTable("RECEIVER", "OPEN", "ERROR")
+    for one in receivers:
+        table.add_row(one["Name"], str(one["Open"]), one["Error"])
+    if as_json:
+        console.print_json(data=receivers)
+    else:
+        console.print(table if receivers else "notifications are off")

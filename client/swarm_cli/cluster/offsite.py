@@ -1,0 +1,227 @@
+"""The off-site copy: the cluster copies its state backups and all backups in `cluster` to S3 or SFTP.
+
+    swarm offsite set s3:https://s3.example.com/backups --keys-file keys.env
+    swarm offsite status
+
+With the repository's address, its keys and the state's password, you can get everything back."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import secrets
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from rich.console import Console
+
+from swarm_agent.model.backup.backups import STATE
+from swarm_agent.model.backup.offsite import MAX_SECRET, PATH, read_address
+from swarm_agent.model.disasters import DISASTERS_PAGE
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_json, add_verb
+
+from . import backup_jobs as jobs
+from .client import Agent, CommandError
+
+Json = dict[str, Any]
+
+
+def add_commands(commands: Commands) -> None:
+    group = add_verb(commands, "offsite", status, "keep a copy of the backups on S3 or SFTP")
+    group.description = __doc__
+    group.set_defaults(as_json=False)
+    actions = group.add_subparsers(metavar="COMMAND")
+    parser = add_verb(actions, "set", set_repository, "turn the copy on, or change its repository or keys")
+    parser.add_argument("repository", metavar="REPOSITORY", help="s3:https://HOST/BUCKET or sftp://USER@HOST/PATH")
+    parser.add_argument("--keys-file", required=True, metavar="FILE", help="the keys for S3 or SFTP; - reads a pipe")
+    parser.add_argument(
+        "--password-file",
+        type=_file_name,
+        metavar="FILE",
+        help="the state's password; if state backups are off and the file is missing, a new one is written to it "
+        "(default: ~/swarm-state-CLUSTER.key)",
+    )
+    add_json(add_verb(actions, "status", status, "show what is off the site, and what is not"))
+    parser = add_verb(actions, "sync", sync, "copy and check everything now")
+    parser.add_argument("--init", action="store_true", help="create repositories again that are gone")
+    add_verb(actions, "resume", resume, "let a restored cluster write to the repository")
+    add_verb(actions, "off", off, "make no more copies")
+
+
+def _file_name(text: str) -> Path:
+    if not text:
+        raise argparse.ArgumentTypeError("the file's name is empty")
+    return Path(text)
+
+
+def set_repository(agent: Agent, console: Console, repository: str, keys_file: str, password_file: Path | None) -> None:
+    """Test the repository, store it with its keys, and wait for the first copy. It turns state backups on.
+
+    For S3, the keys file has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…. For SFTP, it has a private
+    key and the server's lines from ssh-keyscan."""
+    try:
+        read_address(repository)
+    except ValueError as error:
+        raise CommandError(str(error)) from None
+    request = {"Repository": repository, "Keys": _text_of(keys_file)}
+    if not _read(agent)["PasswordSecret"]:
+        password_file = password_file or Path.home() / f"swarm-state-{agent.json('/swarm')['ID'][:12]}.key"
+        if not password_file.exists():
+            _write_password(password_file)
+            console.print(f"A new password for the state backups is in {password_file}.")
+    if password_file is not None:
+        request["Password"] = _text_of(str(password_file))
+    is_changed = agent.json(PATH, request)["Changed"]
+    found = _read(agent)
+    _print_what_to_keep(console, found, password_file)
+    if not is_changed and not found["Paused"]:
+        agent.json(f"{PATH}/sync", {})
+    _finish(agent, console)
+
+
+def _text_of(name: str) -> str:
+    if not name:
+        raise CommandError("the name of the keys file is empty")
+    try:
+        if name == "-":
+            content = sys.stdin.buffer.read(MAX_SECRET + 1)
+        else:
+            with Path(name).open("rb") as file:
+                content = file.read(MAX_SECRET + 1)
+        text = content.decode()
+    except OSError as error:
+        raise CommandError(f"cannot read {name}: {error.strerror}") from None
+    except UnicodeDecodeError:
+        raise CommandError(f"{name} is not text") from None
+    if not text.strip() or len(content) > MAX_SECRET:
+        raise CommandError(f"{'the input' if name == '-' else name} must have between 1 and {MAX_SECRET} bytes of text")
+    return text
+
+
+def _write_password(path: Path) -> None:
+    """It is on the disk before the cluster uses it, and it never reaches a terminal or a log."""
+    try:
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
+            file.write(f"{secrets.token_hex(32)}\n")
+            file.flush()
+            os.fsync(file.fileno())
+    except OSError as error:
+        raise CommandError(
+            f"cannot write {path}: {error.strerror}", remedy="name another file with --password-file"
+        ) from None
+
+
+def _print_what_to_keep(console: Console, found: Json, password_file: Path | None) -> None:
+    password = f"in {password_file}" if password_file else f"the content of secret {found['PasswordSecret']}"
+    console.print("Keep these three outside the cluster, as in a password manager. They bring everything back:")
+    console.print(f"  the address   {found['Repository']}")
+    console.print("  the keys      those that you gave to this command")
+    console.print(f"  the password  {password}")
+    if password_file is None:
+        console.print("The cluster never shows that password. To test your copy of it, add --password-file FILE.")
+    console.print(f"If all hosts are lost ({DISASTERS_PAGE}):")
+    restore = f"swarm restore {found['Repository']} SERVER... --keys-file FILE --password-file FILE"
+    console.print(f"  {restore}")
+
+
+def status(agent: Agent, console: Console, as_json: bool) -> None:
+    """Show the newest off-site backup of the state and of each volume. It fails if the copy is off, late or failed."""
+    found = _read(agent)
+    if as_json:
+        console.print(json.dumps(found, indent=2))
+    elif not found["Repository"]:
+        raise CommandError("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
+    else:
+        _show(console, found)
+
+
+def sync(agent: Agent, console: Console, init: bool) -> None:
+    """Make a state backup, copy all backups that are missing, and check the repositories. It backs up no volume."""
+    _read(agent)
+    agent.json(f"{PATH}/sync", {"Init": init})
+    _finish(agent, console)
+
+
+def resume(agent: Agent, console: Console) -> None:
+    """Make this cluster the one that writes to the repository. The cluster that it was restored from must be gone."""
+    _read(agent)
+    agent.json(f"{PATH}/sync", {"Resume": True})
+    _finish(agent, console)
+
+
+def off(agent: Agent, console: Console) -> None:
+    """Make no more copies, and forget the keys. The repository keeps what it has, and state backups stay on."""
+    if repository := _read(agent)["Repository"]:
+        agent.call("DELETE", PATH)
+    console.print(f"The off-site copy is off.{f' {repository} keeps its backups.' if repository else ''}")
+
+
+def _read(agent: Agent) -> Json:
+    try:
+        return dict(agent.json(PATH))
+    except CommandError as error:
+        if error.status == 404:
+            raise CommandError("an off-site copy needs release 0.7", remedy="upgrade the agents") from None
+        raise
+
+
+def _finish(agent: Agent, console: Console) -> None:
+    found = _wait(agent, console)
+    _show(console, found)
+    if behind := [_name(it) for it in found["Copies"] if it["State"] == "copying"]:
+        raise CommandError(f"the off-site copy still lacks {', '.join(behind)}", remedy="see swarm offsite status")
+    if not found["Paused"]:
+        console.print("The off-site copy is in step.")
+
+
+def _wait(agent: Agent, console: Console) -> Json:
+    """The status when all results have come. The volumes wait for the state, so its failure ends the wait."""
+    told, answered = set[str](), time.monotonic()
+    while True:
+        try:
+            found, answered = _read(agent), time.monotonic()
+        except CommandError as error:
+            if time.monotonic() > answered + jobs.PATIENCE:
+                raise CommandError(f"{error}; the copy goes on, see swarm offsite status") from None
+        else:
+            if not found["Repository"]:
+                raise CommandError("the off-site copy was turned off meanwhile")
+            of_state = found["Copies"][0]
+            if not any(it["Busy"] for it in found["Copies"]) or (of_state.get("Problem") and not of_state["Busy"]):
+                return found
+            for line in sorted({f"{_name(it)}: {it['Step']}" for it in found["Copies"] if it.get("Step")} - told):
+                console.print(line)
+                told.add(line)
+        time.sleep(jobs.POLL)
+
+
+def _name(copy: Json) -> str:
+    return "cluster state" if copy["Volume"] == STATE else str(copy["Volume"])
+
+
+def _show(console: Console, found: Json) -> None:
+    """Raises CommandError if a copy has a problem."""
+    console.print(f"Off-site copy in {found['Repository']}")
+    table = TextTable("NAME", "STATE", "NEWEST KNOWN BACKUP" if found["Paused"] else "NEWEST BACKUP THERE")
+    for copy in found["Copies"]:
+        last = copy.get("Last")
+        if copy["State"] != "uncovered":
+            newest = f"{jobs.moment(last['Time'])} ({jobs.age(last['Time'])} old)" if last else "none"
+            table.add_row(_name(copy), copy["State"], newest)
+    console.print(table)
+    for copy in found["Copies"]:
+        if copy["State"] == "uncovered":
+            console.print(f"Not covered: {_name(copy)}: {copy['Reason']}.")
+        elif copy["State"] == "waiting":
+            advice = f"make one with: swarm volume backup {copy['Volume']}"
+            console.print(f"Not covered yet: {_name(copy)} has no backup; {advice}")
+    if found["Paused"]:
+        console.print("The repository may have later backups than the restored state knows.")
+        console.print("The copy is paused after a restore. If the former cluster is gone for good, run:")
+        console.print("  swarm offsite resume")
+    if problems := [f"{_name(it)}: {it['Problem']}" for it in found["Copies"] if it.get("Problem")]:
+        raise CommandError("\n".join(["the off-site copy is not in step", *problems]))

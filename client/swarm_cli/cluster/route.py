@@ -1,0 +1,179 @@
+"""`swarm route`: show the names that the routers serve, and manage their certificates.
+
+    swarm route ls                          all names with their tasks and certificates, and the routers
+    swarm route ls shop.example.com         only this name; fails unless it works
+    swarm route renew shop.example.com      get a new certificate now
+    swarm route ca > root.pem               the root that signs .localhost, .test and .internal names
+    swarm route set                         the settings
+    swarm route set access_log=on           change one; an empty value restores its default
+
+A service gets a name with the label swarm.http.host.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from pathlib import Path
+from urllib.parse import quote
+
+import msgspec
+from rich.console import Console
+
+from swarm_agent.model.routing import http_labels, router_settings, routes
+from swarm_agent.model.routing.certificates import CertificateStatus
+from swarm_agent.model.routing.route_api import RouteList, RouterStatus, RouteStatus
+from swarm_agent.model.routing.router_settings import RouterSettings
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_verb
+
+from .client import Agent, CommandError
+
+PATH = "/swarm-agent/v1/routes"
+POLL = 0.25  # seconds
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "route", "show HTTPS names and manage their certificates", __doc__)
+    parser = add_verb(actions, "ls", ls, "list the names and routers, and say what does not work")
+    parser.add_argument("name", metavar="NAME", nargs="?", default="", help="show only this name or service")
+    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
+    parser = add_verb(actions, "renew", renew, "get a new certificate for a name now")
+    parser.add_argument("name", metavar="NAME")
+    parser.add_argument("--timeout", type=int, default=120, metavar="SECONDS", help="how long to wait (default: 120)")
+    add_verb(actions, "ca", ca, "print the root certificate of the local CA")
+    parser = add_verb(actions, "set", set_, "show or change the routers' settings")
+    parser.add_argument("changes", metavar="SETTING=VALUE", nargs="*", help="a value of @FILE is read from that file")
+
+
+def _fetch(agent: Agent, name: str = "") -> RouteList:
+    """All routers, and the routes of a name or service. An empty name means all."""
+    found = msgspec.json.decode(agent.call("GET", PATH), type=RouteList)
+    chosen = [route for route in found.routes if not name or name.lower() in (route.host, route.service_name.lower())]
+    if name and not chosen:
+        raise CommandError(f"there is no route for {name}", remedy=f"give a service the label {routes.HOST}")
+    return RouteList(chosen, found.routers, [] if name else found.own_proxies, found.floating)
+
+
+def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:
+    """List the names and routers, and say what does not work. With NAME, the command fails unless it is ready."""
+    found = _fetch(agent, name)
+    if as_json:
+        console.out(msgspec.json.format(msgspec.json.encode(found)).decode())
+    else:
+        console.print(_route_table(found.routes))
+        if found.routers:
+            console.print(f"\n{_router_table(found.routers)}")
+        problems = [text for route in found.routes for text in route.problems]
+        warnings = [f"warning: {text}" for route in found.routes for text in route.warnings]
+        proxies = [f"all other names on port {one.published} go to {one.service_name}" for one in found.own_proxies]
+        floating = [
+            one.problem or f"the floating address {one.address} is on {one.holders[0]}" for one in found.floating
+        ]
+        if notes := dict.fromkeys(floating + proxies + problems + warnings):
+            console.print("", *notes, sep="\n")
+    if name and any(route.state != "ready" for route in found.routes):
+        raise CommandError(f"{name} is not ready")
+
+
+def _route_table(found: list[RouteStatus]) -> TextTable:
+    has_rules = any(map(_rules, found))
+    table = TextTable("NAME", "SERVICE", "TASKS", "STATE", "CERTIFICATE", *(["RULES"] if has_rules else []))
+    for route in found:
+        service = f"{route.service_name}:{route.port}" if route.port else route.service_name
+        cells = [route.host + route.path, service, str(route.tasks), route.state, _describe(route.certificate)]
+        table.add_row(*cells, *([_rules(route)] if has_rules else []))
+    return table
+
+
+def _rules(route: RouteStatus) -> str:
+    return ", ".join([*route.guards, *([f"to {route.redirect}"] if route.redirect else [])])
+
+
+def _describe(certificate: CertificateStatus) -> str:
+    day = certificate.not_after[:10]
+    state = {"valid": f"until {day}", "expired": f"expired {day}"}.get(certificate.state, certificate.state)
+    return f"{certificate.source}, {state}"
+
+
+def _router_table(found: list[RouterStatus]) -> TextTable:
+    table = TextTable("ROUTER", "ADDRESS", "STATE", "HAPROXY", "ERROR")
+    for router in found:
+        table.add_row(router.hostname, router.addr, router.state, router.version, router.error)
+    return table
+
+
+def renew(agent: Agent, console: Console, name: str, timeout: int) -> None:
+    """Get a new certificate with a new key now, and wait until the routers serve it. This also ends the back-off after
+    a failed order. Let's Encrypt allows 5 failures per name and hour, and 5 certificates per name and week."""
+    old = _fetch(agent, name).routes[0].certificate.id
+    agent.call("POST", f"{PATH}/{quote(name, safe='*')}/renew")
+    deadline = time.monotonic() + timeout
+    while True:
+        found = _fetch(agent, name)
+        new = found.routes[0].certificate
+        behind = [router for router in found.routers if router.state in ("updating", "failing")]
+        if new.id == old and new.error:
+            raise CommandError(f"no new certificate for {name}: {new.error}")
+        if new.id != old and not behind:
+            break
+        if time.monotonic() >= deadline:
+            hosts = ", ".join(f"{router.hostname} ({router.error or router.state})" for router in behind)
+            what = "there is no new certificate yet" if new.id == old else f"the new one is not served by {hosts}"
+            reasons = "".join(f"; {text}" for text in (*found.routes[0].problems, *found.routes[0].warnings))
+            raise CommandError(f"after {timeout} s {what}{reasons}; the leader goes on, see: swarm route ls {name}")
+        time.sleep(POLL)
+    console.print(f"{name} has a new certificate from {new.issuer}, valid until {new.not_after}")
+    for router in found.routers:
+        if router.state == "down":
+            console.print(f"warning: router {router.hostname} is down; it gets the certificate when it returns")
+
+
+def ca(agent: Agent, console: Console) -> None:
+    """Print the root certificate of the local CA. It can sign only reserved names, such as shop.test."""
+    console.out(agent.json(f"{PATH}/ca")["Certificate"], end="")
+
+
+def set_(agent: Agent, console: Console, changes: list[str]) -> None:
+    """Show the routers' settings, after changing those that are given. They are labels of the cluster."""
+    swarm = agent.json("/swarm")
+    labels = dict(swarm["Spec"].get("Labels") or {})
+    for label, value in map(_change, changes):
+        if value:
+            labels[label] = value
+        elif labels.pop(label, None) is None and label not in router_settings.CLUSTER_LABELS:
+            raise CommandError(
+                f"there is no setting {label.removeprefix(http_labels.PREFIX)}", remedy="see: swarm route set"
+            )
+    if changes:
+        agent.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", {**swarm["Spec"], "Labels": labels})
+    table = TextTable("SETTING", "VALUE")
+    for label, (field, _) in router_settings.CLUSTER_LABELS.items():
+        table.add_row(
+            label.removeprefix(http_labels.PREFIX), _shown(labels.get(label), getattr(RouterSettings(), field))
+        )
+    console.print(table)
+    with contextlib.suppress(ValueError):  # labels of another release
+        if warning := router_settings.settings(labels).too_much_trust:
+            console.print(f"warning: {warning}")
+
+
+def _change(text: str) -> tuple[str, str]:
+    """The label and the value that an argument stands for."""
+    setting, equals, value = text.partition("=")
+    if not equals:
+        raise CommandError(f"{text!r} has no value", remedy="write SETTING=VALUE, or SETTING= for the default")
+    if value.startswith("@"):
+        try:
+            if not (value := Path(value[1:]).read_text(errors="replace").strip()):
+                raise CommandError(f"{setting}: the file is empty")
+        except OSError as error:
+            raise CommandError(f"cannot read {error.filename}: {error.strerror}") from None
+    return http_labels.PREFIX + setting.removeprefix(http_labels.PREFIX), value
+
+
+def _shown(value: str | None, default: object) -> str:
+    if value is not None:
+        count = value.count("BEGIN CERTIFICATE")
+        return f"{count} in PEM" if count else value
+    return f"{('on' if default else 'off') if isinstance(default, bool) else default or 'none'} (default)"

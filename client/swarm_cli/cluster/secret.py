@@ -1,0 +1,151 @@
+"""`swarm secret`: the secrets that labels and settings name. No argument or output has a value.
+
+    openssl rand -hex 32 | tee backup-password | swarm secret create backup-password
+    swarm secret create shop-tls-1 shop.pem
+    swarm secret ls
+    swarm secret rm shop-tls-1
+
+A secret never changes. To rotate one, create another name, put that into the label or setting, deploy, and remove the
+old one. A deployment does all that by itself for the secrets in a compose file. A new backup password opens
+existing backups only after `restic key add`.
+"""
+
+from __future__ import annotations
+
+import base64
+import getpass
+import sys
+from typing import Any
+
+from rich.console import Console
+
+from swarm_agent.model import limits
+from swarm_agent.model.service.depends_on import STACK
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from .client import Agent, CommandError
+
+Json = dict[str, Any]
+_NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
+_IN_PROJECT = "a deployment has made it; change or remove it in the project, and deploy"
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "secret", "create, list and remove secrets", __doc__)
+    parser = add_verb(actions, "create", create, "store a file or standard input as a secret")
+    parser.add_argument("name", metavar="NAME")
+    parser.add_argument("file", metavar="FILE", nargs="?", default="-", help="default: standard input")
+    add_json(add_verb(actions, "ls", ls, "list the secrets and their users"))
+    parser = add_verb(actions, "rm", rm, "remove secrets that nothing uses")
+    parser.add_argument("names", metavar="NAME", nargs="+")
+    parser.add_argument("--force", action="store_true", help="also one that existing backups may need")
+
+
+def create(agent: Agent, console: Console, name: str, file: str) -> None:
+    """Store the bytes of a file or a pipe as they are. At a terminal, it asks for one line and does not show it."""
+    for secret in (it for it in agent.json("/secrets") if it["Spec"]["Name"].lower() == name.lower()):
+        remedy = f"create another name, put that into the label or setting, deploy, and run `swarm secret rm {name}`"
+        raise CommandError(
+            f"secret {name} exists, and a secret never changes", remedy=_IN_PROJECT if _stack_of(secret) else remedy
+        )
+    data = _read(name, file)
+    if not data.strip():
+        raise CommandError("the value is empty", remedy="check the file or the command that should give it")
+    if len(data) > limits.SECRET_DATA.most:
+        raise CommandError(f"a secret may have up to {limits.SECRET_DATA.most} bytes")
+    agent.call("POST", "/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
+    console.print(f"secret {name} is created")
+
+
+def _stack_of(secret: Json) -> str:
+    return str((secret["Spec"].get("Labels") or {}).get(STACK, ""))
+
+
+def _read(name: str, file: str) -> bytes:
+    most = limits.SECRET_DATA.most + 1
+    try:
+        if file == "-":
+            return _ask(name) if sys.stdin.isatty() else sys.stdin.buffer.read(most)
+        with open(file, "rb") as opened:
+            return opened.read(most)
+    except EOFError:
+        return b""
+    except OSError as error:  # the argument may be the value, so the message leaves it out
+        raise CommandError(
+            f"cannot read the file: {error.strerror}", remedy="name a file, or pipe the value; it is never an argument"
+        ) from None
+
+
+def _ask(name: str) -> bytes:
+    """Nobody can read a secret back, so a typo would stay hidden."""
+    value = getpass.getpass(f"Value of {name}: ")
+    if getpass.getpass("Once more: ") != value:
+        raise CommandError("the two values differ; nothing was stored")
+    return value.encode()
+
+
+def ls(agent: Agent, console: Console, as_json: bool) -> None:
+    """List the secrets, with the services, settings and backups that use them."""
+    rows = _rows(agent)
+    if as_json:
+        console.print_json(data=rows)
+        return
+    table = TextTable("NAME", "CREATED", "USED BY")
+    for row in rows:
+        users = [*row["UsedBy"], *(f"backups of {volume}" for volume in row["Opens"])]
+        table.add_row(row["Name"], f"{row['CreatedAt'][:19].replace('T', ' ')} UTC", ", ".join(users))
+    console.print(table)
+
+
+def _rows(agent: Agent) -> list[Json]:
+    services, cluster = agent.json("/services"), agent.json("/swarm")["Spec"]
+    volumes = agent.json("/swarm-agent/v1/volumes")
+    rows = []
+    for secret in sorted(agent.json("/secrets"), key=lambda it: it["Spec"]["Name"]):
+        name = secret["Spec"]["Name"]
+        users = sorted(it["Spec"]["Name"] for it in services if _mounts(it["Spec"], name) or _naming(it["Spec"], name))
+        rows.append(
+            {
+                "ID": secret["ID"],
+                "Name": name,
+                "Stack": _stack_of(secret),
+                "CreatedAt": secret["CreatedAt"],
+                "UsedBy": users + _naming(cluster, name),
+                "Opens": [volume["Name"] for volume in volumes if name in volume.get("BackupPasswords", ())],
+            }
+        )
+    return rows
+
+
+def _mounts(spec: Json, name: str) -> bool:
+    container = spec["TaskTemplate"].get("ContainerSpec") or {}
+    return any(entry["SecretName"] == name for entry in container.get("Secrets") or ())
+
+
+def _naming(spec: Json, name: str) -> list[str]:
+    """The labels that name a secret."""
+    found = []
+    for label, text in (spec.get("Labels") or {}).items():
+        if label.startswith("swarm.") and label.endswith(_NAMING) and name in map(str.strip, text.split(",")):
+            found.append(label)
+    return found
+
+
+def rm(agent: Agent, console: Console, names: list[str], force: bool) -> None:
+    """Remove secrets. Their values cannot be read back, so keep a backup's password elsewhere first."""
+    known = {row["Name"]: row for row in _rows(agent)}
+    for name in names:
+        if name not in known:
+            raise CommandError(f"there is no secret {name}", remedy="see `swarm secret ls`")
+        if users := known[name]["UsedBy"]:
+            remedy = _IN_PROJECT if known[name]["Stack"] else "give them another one first"
+            raise CommandError(f"secret {name} is in use by {', '.join(users)}", remedy=remedy)
+        if known[name]["Opens"] and not force:
+            raise CommandError(
+                f"secret {name} may be all that opens the backups of {', '.join(known[name]['Opens'])}",
+                remedy="if you have its value elsewhere, or need those backups no more, add --force",
+            )
+    for name in dict.fromkeys(names):
+        agent.call("DELETE", f"/secrets/{known[name]['ID']}")
+        console.print(f"secret {name} is removed")

@@ -1,0 +1,130 @@
+"""State backups: the cluster saves its services, secrets and certificates on a schedule, or to a file.
+
+    swarm state set --repository cluster --password SECRET
+    swarm state backups
+    swarm state save --key-file /root/backup.key cluster.state
+
+Keep a copy of the password outside the cluster. `swarm restore` rebuilds a lost cluster from such a backup."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+
+import msgspec
+from rich.console import Console
+
+from swarm_agent.model.backup.backup_labels import KEEP, KEYS, PASSWORD, REPOSITORY, SCHEDULE, read_repository
+from swarm_agent.model.backup.backups import STATE, STATE_KEEP, STATE_SCHEDULE
+from swarm_agent.model.errors import ClusterError
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from . import backup as volume_backups
+from . import backup_jobs as jobs
+from .client import Agent, CommandError
+from .state_file import VARIABLE, add_actions, inspect, secret_of, show
+
+PLAN = "/swarm-agent/v1/state-backups"
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "state", "back up and restore the cluster's state", __doc__)
+    parser = add_verb(actions, "set", set_plan, "turn state backups on, or change them")
+    parser.add_argument("--repository", required=True, help="cluster, s3:URL, sftp://USER@HOST/PATH or /FOLDER")
+    parser.add_argument("--password", required=True, metavar="SECRET", help="the name of the secret with the password")
+    parser.add_argument("--keys", metavar="SECRET", help="the name of the secret with the keys for S3 or SFTP")
+    parser.add_argument("--schedule", default=STATE_SCHEDULE, help="a cron expression, in UTC (default: %(default)s)")
+    parser.add_argument("--keep", default=STATE_KEEP, help="as in swarm.backup.keep (default: %(default)s)")
+    add_verb(actions, "off", off, "make no more state backups")
+    either = add_verb(actions, "backup", backup, "make a state backup now").add_mutually_exclusive_group()
+    either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
+    either.add_argument("--cancel", action="store_true", help="end the running state backup instead")
+    add_json(add_verb(actions, "backups", backups, "list the state backups"))
+    add_actions(actions)
+    parser = add_verb(actions, "pack", pack, "put this host's copy of the state backups into a file")
+    parser.add_argument("file", type=Path, metavar="FILE")
+    parser = add_verb(actions, "fetch", fetch, "write a state backup to a file, without a cluster")
+    parser.add_argument("file", type=Path, metavar="FILE")
+    parser.add_argument("sources", nargs="+", metavar="SOURCE", help="a repository, or a file from `state pack`")
+    reading = add_verb(actions, "inspect", contents, "print what a repository can bring back, as JSON")
+    reading.add_argument("source", metavar="REPOSITORY", help="s3:URL, sftp://USER@HOST/PATH or /FOLDER")
+    for one in (parser, reading):
+        one.add_argument("--backup", dest="wanted", metavar="ID", default="", help="which one (default: the newest)")
+        one.add_argument("--key-file", type=Path, help=f"file with the password (default: ${VARIABLE} or a prompt)")
+        one.add_argument("--access-file", type=Path, help="file with the keys for S3 or SFTP")
+
+
+def set_plan(
+    agent: Agent, console: Console, repository: str, password: str, keys: str | None, schedule: str, keep: str
+) -> None:
+    """Set all options of the state backups, and make one backup to show that they work."""
+    labels = {REPOSITORY: repository, PASSWORD: password, KEYS: keys, SCHEDULE: schedule, KEEP: keep}
+    agent.json(PLAN, {"Labels": {name: text for name, text in labels.items() if text is not None}})
+    console.print(f"State backups are on. Keep a copy of secret {password} outside the cluster.")
+    backup(agent, console, init=False, cancel=False)
+
+
+def off(agent: Agent, console: Console) -> None:
+    """Make no more state backups. The existing ones stay in their repository."""
+    agent.json(PLAN, {"Labels": {}})
+    console.print("State backups are off.")
+
+
+def backup(agent: Agent, console: Console, init: bool, cancel: bool) -> None:
+    """Make a state backup now. It goes on if you interrupt this command."""
+    volume_backups.backup(agent, console, STATE, init, cancel)
+
+
+def backups(agent: Agent, console: Console, as_json: bool) -> None:
+    """List the state backups, newest first."""
+    volume_backups.backups(agent, console, STATE, as_json)
+
+
+def pack(agent: Agent, console: Console, file: Path) -> None:
+    """Put this host's copy of the repository `cluster` into a file for `state fetch`. It needs no password.
+
+    A host without a copy writes no file."""
+    from swarm_agent.backups import state_files  # only hosts can import it
+
+    try:
+        found = state_files.pack(Path(agent.json("/info")["DockerRootDir"]), file)
+    except OSError as error:
+        raise CommandError(f"{error.filename or file}: {error.strerror}") from None
+    console.print(f"The state backups are in {file}." if found else "This host keeps no state backups.")
+
+
+def fetch(
+    console: Console, file: Path, sources: list[str], wanted: str, key_file: Path | None, access_file: Path | None
+) -> None:
+    """Write the newest state backup of all sources to FILE, for `state restore`."""
+    from swarm_agent.backups import state_files  # only hosts can import it
+
+    password = secret_of(key_file).strip()
+    try:
+        keys = access_file.read_bytes() if access_file else b""
+        found, _newest, unread = state_files.fetch(sources, password, keys, wanted, file)
+    except (ClusterError, OSError) as error:
+        raise CommandError(str(error)) from None
+    for text in unread:
+        console.print(f"Warning: {text}")
+    console.print(f"State backup {found.id[: jobs.ID]} is {jobs.age(found.time)} old.")
+    show(file, *inspect(file, password), console)
+
+
+def contents(console: Console, source: str, wanted: str, key_file: Path | None, access_file: Path | None) -> None:
+    """Print the hosts, names and services of a state backup, and the newest backup of each of its volumes.
+
+    It runs on a host, needs no cluster, and changes nothing. `swarm restore` makes its plan from this."""
+    from swarm_agent.backups import state_contents, state_files  # only hosts can import these
+    from swarm_agent.node import state_backup
+
+    password = secret_of(key_file).strip()
+    try:
+        place, keys = read_repository(source), access_file.read_bytes() if access_file else b""
+        with tempfile.NamedTemporaryFile() as file:
+            found = state_files.fetch([place], password, keys, wanted, Path(file.name))
+            view = state_backup.load(Path(file.name), password).view
+    except (ClusterError, OSError, ValueError) as error:
+        raise CommandError(str(error)) from None
+    answer = {"Snapshot": found.snapshot, "Newest": found.newest, "Contents": state_contents.read(view, place, keys)}
+    console.print(msgspec.json.format(msgspec.json.encode(answer)).decode())

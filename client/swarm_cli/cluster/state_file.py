@@ -1,0 +1,130 @@
+"""`swarm state save|check|restore FILE`: a state backup in an encrypted file."""
+
+from __future__ import annotations
+
+import getpass
+import os
+from base64 import b64encode
+from pathlib import Path
+
+from rich.console import Console
+
+from swarm_agent.model.words import counted
+from swarm_agent.store.archive import ArchiveError, ArchiveHead, read
+from swarm_agent.store.snapshot import SnapshotError
+from swarm_agent.store.store import Store
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_verb
+
+from .client import Agent, CommandError
+
+VARIABLE = "SWARMCTL_PASSPHRASE"
+
+
+def add_commands(commands: Commands) -> None:
+    summary = "the earlier name of `state save`, `check` and `restore`"
+    add_actions(add_group(commands, "snapshot", summary, f"This is {summary}."))
+
+
+def add_actions(actions: Commands) -> None:
+    saving = add_verb(actions, "save", save, "write a state backup to a file (managers only)")
+    checking = add_verb(actions, "check", check, "verify a file and show what it holds")
+    restoring = add_verb(actions, "restore", restore, "restore the cluster on a host that is in no cluster")
+    for action in (saving, checking, restoring):
+        action.add_argument("file", type=Path, metavar="FILE")
+        action.add_argument("--key-file", type=Path, help=f"file with the secret (default: ${VARIABLE} or a prompt)")
+    for name in ("listen", "advertise", "data-path"):
+        restoring.add_argument(f"--{name}-addr", default="", help="same as for `docker swarm init`")
+
+
+def save(agent: Agent, console: Console, file: Path, key_file: Path | None) -> None:
+    """Download a state backup to a temporary file, verify it, and rename it."""
+    secret = secret_of(key_file, confirm=True)
+    partial = file.with_name(file.name + ".partial")
+    try:
+        with os.fdopen(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as output:
+            output.writelines(agent.stream("POST", "/swarm-agent/v1/snapshot", {"Secret": b64encode(secret).decode()}))
+            output.flush()
+            os.fsync(output.fileno())
+        head, counts = inspect(partial, secret)
+        partial.replace(file)
+    except OSError as error:
+        raise CommandError(f"{error.filename or file}: {error.strerror}") from None
+    finally:
+        partial.unlink(missing_ok=True)
+    show(file, head, counts, console)
+
+
+def check(console: Console, file: Path, key_file: Path | None) -> None:
+    """Verify the whole file without changing anything. Needs no agent."""
+    head, counts = inspect(file, secret_of(key_file))
+    show(file, head, counts, console)
+
+
+def restore(
+    agent: Agent,
+    console: Console,
+    file: Path,
+    key_file: Path | None,
+    listen_addr: str,
+    advertise_addr: str,
+    data_path_addr: str,
+) -> None:
+    """Ask the agent to restore the cluster from the file."""
+    secret = secret_of(key_file)
+    inspect(file.absolute(), secret)
+    with file.open("rb") as opened:
+        request = {
+            # The agent's sandbox hides folders such as /root. It can still read this process's open files.
+            "Path": f"/proc/{os.getpid()}/fd/{opened.fileno()}",
+            "Secret": b64encode(secret).decode(),
+            "ListenAddr": listen_addr,
+            "AdvertiseAddr": advertise_addr,
+            "DataPathAddr": data_path_addr,
+        }
+        node_id = agent.json("/swarm-agent/v1/restore", request)
+    console.print(f"The cluster is restored; this node ({node_id}) is its only manager.")
+    console.print("To add other hosts, get a token with `docker swarm join-token`.")
+
+
+def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:
+    """Decrypt and decode a whole file. Returns its header and the object counts by kind. Raises CommandError."""
+    try:
+        with path.open("rb") as file:
+            head, parts = read(file, secret)
+            store = Store()
+            store.install(store.load(parts))
+    except OSError as error:
+        raise CommandError(f"{path}: {error.strerror}") from None
+    except (ArchiveError, SnapshotError) as error:
+        raise CommandError(f"{path}: {error}") from None
+    return head, store.counts()
+
+
+def show(path: Path, head: ArchiveHead, counts: dict[str, int], console: Console) -> None:
+    """Print a summary of a valid state backup."""
+    table = TextTable()
+    table.add_row("file", f"{path} ({path.stat().st_size} bytes)")
+    table.add_row("cluster", head.cluster_id)
+    table.add_row("saved", f"{head.created} by {head.hostname}")
+    table.add_row("log index", str(head.index))
+    table.add_row("holds", ", ".join(counted(count, kind) for kind, count in counts.items() if count))
+    console.print(table)
+
+
+def secret_of(key_file: Path | None, *, confirm: bool = False) -> bytes:
+    """The secret from the key file, the environment or the terminal. Raises CommandError."""
+    if key_file is not None:
+        try:
+            return key_file.read_bytes().strip()
+        except OSError as error:
+            raise CommandError(f"{key_file}: {error.strerror}") from None
+    if VARIABLE in os.environ:
+        return os.environ[VARIABLE].encode()
+    try:
+        secret = getpass.getpass("Passphrase of the state backup: ")
+        if confirm and getpass.getpass("Again: ") != secret:
+            raise CommandError("the two passphrases differ")
+    except EOFError:
+        raise CommandError(f"no passphrase: use --key-file or ${VARIABLE}") from None
+    return secret.encode()

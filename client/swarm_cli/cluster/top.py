@@ -1,0 +1,124 @@
+"""`swarm top`: keeps the screen up to date. screen.py renders it.
+
+One thread follows the agent's event stream, and another waits for a key. They send events to the main thread, which
+owns the state and draws it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import sys
+import termios
+import time
+import tty
+from collections.abc import Iterator
+from queue import Empty, SimpleQueue
+from threading import Thread
+from typing import Any
+
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
+
+from swarm_cli.verbs import Commands, add_verb
+
+from .client import Agent, CommandError, NoAnswer
+from .screen import State, apply, plain, screen
+
+STATE = "/swarm-agent/v1/ui/state"
+STREAM = "/swarm-agent/v1/ui/stream"
+READ_TIMEOUT = 40.0  # idle seconds after which the agent counts as gone; it sends data at least every 15 s
+RETRY = 1.0  # seconds
+STALE = "The agent does not respond. This is the last known state."
+REDRAW = 10.0  # seconds between redraws that refresh the displayed ages
+
+Events = SimpleQueue[tuple[str, Any]]
+"""Each event has a kind (state, change, error, resize or quit) and data."""
+
+
+def add_commands(commands: Commands) -> None:
+    add_verb(commands, "top", top, "show the cluster live: what is wrong, hosts with their tasks, services")
+
+
+def top(agent: Agent, console: Console) -> None:
+    """Show what needs attention and why, the hosts with their tasks, and the services. Run it on a manager.
+
+    swarm top                live view; press q or Ctrl-C to quit
+    swarm top | less         the current state as plain text
+    """
+    state = agent.json(STATE)
+    if not console.is_terminal or console.is_dumb_terminal:
+        for line in plain(state, time.time_ns()):
+            console.print(line)
+        return
+    events: Events = SimpleQueue()
+    signal.signal(signal.SIGWINCH, lambda *_: events.put(("resize", None)))
+    Thread(target=follow, args=(Agent(agent.path, READ_TIMEOUT), events), daemon=True).start()
+    with (
+        contextlib.suppress(KeyboardInterrupt),
+        keys(events),
+        Live(console=console, screen=True, auto_refresh=False) as display,
+    ):
+        show(state, events, display)
+
+
+def show(state: State, events: Events, display: Live) -> None:
+    """Redraw whenever all pending events are applied, until the user quits."""
+    error = ""
+    while True:
+        if events.empty():
+            width, height = display.console.size
+            display.update(Text("\n").join(screen(state, time.time_ns(), width, height, error)), refresh=True)
+        with contextlib.suppress(Empty):
+            match events.get(timeout=REDRAW):
+                case "state", data:
+                    state, error = data, ""
+                case "change", data:
+                    apply(state, data)
+                case "error", text:
+                    error = text
+                case "quit", _:
+                    return
+
+
+def follow(agent: Agent, events: Events) -> None:
+    """Pass on the agent's server-sent events. After an error, reconnect; the new stream starts with the full state."""
+    while True:
+        error, rest = STALE, b""
+        try:
+            for piece in agent.stream("GET", STREAM):
+                *messages, rest = (rest + piece).split(b"\n\n")
+                for message in messages:
+                    kind, _, data = message.removeprefix(b"event: ").partition(b"\ndata: ")
+                    if data:  # a keep-alive comment has none
+                        events.put((kind.decode(), json.loads(data)))
+        except CommandError as failure:
+            error = STALE if isinstance(failure, NoAnswer) else str(failure)
+        events.put(("error", error))
+        time.sleep(RETRY)
+
+
+@contextlib.contextmanager
+def keys(events: Events) -> Iterator[None]:
+    """If stdin is a terminal, put it in cbreak mode and send "quit" when q is pressed."""
+    if not sys.stdin.isatty():
+        yield
+        return
+    fd = sys.stdin.fileno()
+
+    def wait_for_q() -> None:
+        with contextlib.suppress(OSError):  # the terminal is gone
+            while os.read(fd, 100)[:1] not in (b"q", b"Q", b""):
+                pass
+        events.put(("quit", None))
+
+    before = termios.tcgetattr(fd)
+    tty.setcbreak(fd)
+    Thread(target=wait_for_q, daemon=True).start()
+    try:
+        yield
+    finally:
+        termios.tcsetattr(fd, termios.TCSADRAIN, before)

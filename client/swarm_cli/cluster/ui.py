@@ -1,0 +1,111 @@
+"""`swarm ui`: serves the web page, and manages the tokens that sign its users in."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import secrets
+import time
+from pathlib import Path
+from urllib.parse import quote
+
+from rich.console import Console
+
+from swarm_agent.model.service.extensions import read_duration
+from swarm_agent.model.times import rfc3339
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from .client import Agent, CommandError
+
+PORT = 7080
+TOKENS = "/swarm-agent/v1/page-tokens"
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "ui", ui, "show the cluster on a web page")
+    parser.add_argument("--port", type=int, default=PORT, help="port on 127.0.0.1; 0: any (default: %(default)s)")
+    parser.add_argument("--view", action="store_true", help="serve a read-only page")
+    parser.add_argument("--listen", metavar="[ADDRESS]:PORT", help="serve remote users; they sign in with tokens")
+    parser.add_argument("--cert", type=Path, metavar="FILE", help="with --listen: certificate chain (PEM)")
+    parser.add_argument("--key", type=Path, metavar="FILE", help="with --listen: private key (PEM)")
+    parser.set_defaults(browse=False)
+    actions = add_group(parser.add_subparsers(metavar="token"), "token", "manage the tokens that sign users in")
+    create = add_verb(actions, "create", create_token, "create a token and print it once")
+    create.add_argument("name", metavar="NAME", help="the user's name; appears in the audit log")
+    create.add_argument("--role", choices=("view", "operate"), default="view", help="default: %(default)s")
+    create.add_argument("--expires", default="90d", help="lifetime: 12h, 30d, … or off (default: %(default)s)")
+    add_json(add_verb(actions, "ls", list_tokens, "list tokens"))
+    add_verb(actions, "rm", remove_token, "revoke a token").add_argument("name", metavar="NAME")
+
+
+def ui(
+    agent: Agent,
+    console: Console,
+    port: int,
+    view: bool,
+    listen: str | None,
+    cert: Path | None,
+    key: Path | None,
+    browse: bool,
+) -> None:
+    """Show the cluster on a web page.
+
+        swarm ui                             print a URL for your browser; Ctrl-C stops the server
+        swarm ui --view                      serve a read-only page
+        swarm ui --listen :8443              serve other users too, with TLS and a token for each user
+        swarm ui token create --role view anna      print a new token; ls and rm manage them
+
+    On your own computer, `swarm ui` also opens the browser.
+    """
+    certificate = (cert, key) if cert and key and listen else None
+    if (cert or key) and certificate is None:
+        raise CommandError("use --cert, --key and --listen together")
+    swarm = agent.json("/info")["Swarm"]
+    if not swarm.get("ControlAvailable") and not listen:  # with --listen, serve anyway: it may be promoted
+        managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
+        raise CommandError(worker_error(managers) if managers else "this host is in no cluster")
+    from swarm_agent.gateway import run as gateway  # imports a web server, which no other command needs
+
+    try:
+        if listen:
+            asyncio.run(gateway.serve_all(agent.path, listen, certificate, say=console.print))
+        else:
+            asyncio.run(gateway.serve_one_person(agent.path, port, view=view, say=console.print, browse=browse))
+    except (OSError, ValueError) as error:
+        where = listen or f"127.0.0.1:{port}"
+        raise CommandError(f"cannot serve the page at {where}: {error}") from None
+
+
+def worker_error(managers: list[str]) -> str:
+    """The error message for a worker. Workers may not read the cluster's state, so the user needs SSH to a manager."""
+    tunnel = f"ssh -t -L {PORT}:127.0.0.1:{PORT} {managers[0]} sudo swarmctl ui"
+    others = f"\nOther managers: {', '.join(managers[1:])}" if managers[1:] else ""
+    return f"only managers can show the cluster. Run this on your own computer:\n{tunnel}{others}"
+
+
+def create_token(agent: Agent, console: Console, name: str, role: str, expires: str) -> None:
+    """Create a token. Only its hash leaves this command."""
+    try:
+        life = read_duration(expires)
+    except ValueError as error:
+        raise CommandError(f"--expires: {error}") from None
+    text = secrets.token_urlsafe(24)
+    digest = hashlib.sha256(text.encode()).hexdigest()
+    expires_at = rfc3339(time.time_ns() + life) if life else ""
+    agent.json(TOKENS, {"Name": name, "Role": role, "Hash": digest, "ExpiresAt": expires_at})
+    console.print(text)
+
+
+def list_tokens(agent: Agent, console: Console, as_json: bool) -> None:
+    if as_json:
+        console.print_json(data=[{key: it[key] for key in it if key != "Hash"} for it in agent.json(TOKENS)])
+        return
+    table = TextTable("NAME", "ROLE", "CREATED", "EXPIRES")
+    for token in agent.json(TOKENS):
+        table.add_row(token["Name"], token["Role"], token["CreatedAt"][:10], token.get("ExpiresAt", "never")[:10])
+    console.print(table)
+
+
+def remove_token(agent: Agent, name: str) -> None:
+    agent.call("DELETE", f"{TOKENS}/{quote(name, safe='')}")

@@ -1,0 +1,272 @@
+"""`swarm volume`: show, move and back up managed volumes.
+
+    swarm volume ls                    all managed volumes, and their problems
+    swarm volume inspect db            one volume, with its copies on other hosts
+    swarm volume move db host2         move it with its tasks
+    swarm volume adopt db host3        choose among several copies
+    swarm volume rm db                 delete its data
+
+The label swarm.volumes=managed makes the named volumes of a service managed.
+"""
+
+from __future__ import annotations
+
+import time
+
+import msgspec
+from msgspec.structs import replace
+from rich.console import Console
+
+from swarm_agent.model.volume.volume_api import DataWarning, MoveInfo, VolumeInfo, duration_text
+from swarm_agent.model.volume.volume_labels import KEEP_OLD, LABEL, LOCAL, MANAGED
+from swarm_agent.model.volume.volume_messages import MovePhase
+from swarm_agent.model.volume.volumes import VolumeState
+from swarm_agent.model.words import size_text
+from swarm_cli.table import TextTable
+from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+
+from . import backup, backup_jobs, transfer, verify, volume_safety
+from .client import Agent, CommandError
+from .volume_tasks import await_tasks
+from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
+
+PROGRESS_EVERY = 2.0  # seconds between lines of progress
+
+_PHASES: dict[str, str] = {
+    MovePhase.PREPARE: "measuring",
+    MovePhase.COPY: "copying",
+    MovePhase.STOP: "stopping the tasks",
+    MovePhase.FINISH: "copying the rest and verifying",
+}
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "volume", "show, move and back up managed volumes", __doc__)
+    parser = add_verb(actions, "ls", ls, "list the managed volumes")
+    add_json(parser)
+    parser = add_verb(actions, "inspect", inspect, "show one volume and its other copies")
+    parser.add_argument("name", metavar="VOLUME", help="the volume's name")
+    add_json(parser)
+    parser = add_verb(actions, "move", move, "move a volume and its tasks to another node")
+    parser.add_argument("name", metavar="VOLUME", help="the volume's name")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("node", metavar="NODE", nargs="?", default="", help="name or id (default: the leader chooses)")
+    choice.add_argument("--cancel", action="store_true", help="abort the move; the volume stays where it is")
+    parser.add_argument("--detach", action="store_true", help="do not wait for the end")
+    parser = add_verb(actions, "adopt", adopt, "choose which data a volume has")
+    parser.add_argument("name", metavar="VOLUME", help="the volume's name")
+    parser.add_argument("node", metavar="NODE", help="the node that has the data")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--copy", metavar="ID", default="", help="use this set-aside copy; `inspect` lists them")
+    choice.add_argument("--empty", action="store_true", help="start without data")
+    parser.add_argument("--force", action="store_true", help="consent to replace the current data")
+    parser = add_verb(actions, "rm", rm, "delete volumes with their data")
+    parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service uses")
+    parser = add_verb(actions, "release", release, "stop managing volumes, and keep their data")
+    parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service with the label uses")
+    parser = add_verb(actions, "settings", settings, "show or change the cluster's settings for volumes")
+    parser.add_argument("--default", choices=(MANAGED, LOCAL), help="for new services without the label")
+    parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
+    backup.add_commands(actions)
+    verify.add_commands(actions)
+    transfer.add_commands(actions)
+
+
+# --- showing ---------------------------------------------------------------------------------------------------------
+
+
+def ls(agent: Agent, console: Console, as_json: bool) -> None:
+    """List the managed volumes. Below the table are their problems, and the services that have left data behind."""
+    answer = agent.call("GET", PATH)
+    if as_json:
+        console.print(msgspec.json.format(answer).decode())
+        return
+    volumes = msgspec.json.decode(answer, type=list[VolumeInfo])
+    warnings = msgspec.json.decode(agent.call("GET", "/swarm-agent/v1/volume-warnings"), type=list[DataWarning])
+    further = volume_safety.columns(volumes)
+    table = TextTable("NAME", "OWNER", "SIZE", "STATE", "USED BY", "LAST BACKUP", *further)
+    for it in volumes:
+        cells = [it.name, it.hostname, _size(it.size), _state(it), ", ".join(it.services), _time(it.last_backup)]
+        table.add_row(*cells, *(cell(it) for cell in further.values()))
+    console.print(table)
+    texts = [it.problem for it in volumes if it.problem]
+    texts += [f"volume {it.name}: {it.backup_problem}" for it in volumes if it.backup_problem]
+    texts += [f"volume {it.name}: {it.backup_warning}" for it in volumes if it.backup_warning]
+    texts += [f"volume {it.name}: {text}" for it in volumes for text in volume_safety.problems(it)]
+    for text in texts + [it.text for it in warnings if it.left or it.folder]:
+        console.print(f"warning: {text}")
+
+
+def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
+    answer = agent.call("GET", path_of(name))
+    if as_json:
+        console.print(msgspec.json.format(answer).decode())
+        return
+    it, table = read_info(answer), TextTable()
+    last = it.last_move
+    outcome = f"{last.source} to {last.target}, {_time(last.ended_at)}: {last.error or 'done'}" if last else ""
+    for title, text in (
+        ("Name", it.name),
+        ("State", _state(it)),
+        ("Problem", it.problem),
+        ("Owner", it.hostname),
+        ("Generation", str(it.generation or "")),
+        ("Size", _size(it.size)),
+        ("Changed", _time(it.changed_at)),
+        ("Used by", ", ".join(it.services) or "no service"),
+        ("Last move", outcome),
+        ("Last failure", it.failed_arrival.reason if it.failed_arrival is not None else ""),
+        ("Last backup", _time(it.last_backup)),
+        ("Backup problem", it.backup_problem),
+        ("Backup warning", it.backup_warning),
+        *volume_safety.details(it),
+        ("Before a move", it.move_warning),
+    ):
+        if text:
+            table.add_row(f"{title}:", text)
+    console.print(table)
+    if it.copies:
+        console.print()
+        console.print(_copies(it))
+
+
+def _copies(volume: VolumeInfo) -> TextTable:
+    table = TextTable("COPY ON", "ID", "SIZE", "CHANGED", "KEPT UNTIL", "PLACE")
+    for it in volume.copies:
+        until = _time(it.keep_until) or "you delete it"
+        place = (it.path or "engine volume") + (" (from a failed move; may be incomplete)" if it.incomplete else "")
+        table.add_row(it.hostname, it.id, _size(it.size), _time(it.changed_at), until, place)
+    return table
+
+
+def _size(size: int) -> str:
+    return size_text(size) if size >= 0 else ""
+
+
+def _time(text: str) -> str:
+    return f"{text[:19].replace('T', ' ')} UTC" if text else ""
+
+
+def _state(volume: VolumeInfo) -> str:
+    return f"moving to {volume.move.target}: {_progress(volume.move)}" if volume.move is not None else volume.state
+
+
+def _progress(move: MoveInfo) -> str:
+    amount = f" {size_text(move.copied)} of {size_text(move.size)}" if move.phase == MovePhase.COPY else ""
+    if move.expected_stop:
+        amount += f"; the last copy should take {duration_text(move.expected_stop)}"
+    return _PHASES.get(move.phase, move.phase) + amount
+
+
+# --- changing --------------------------------------------------------------------------------------------------------
+
+
+def move(agent: Agent, console: Console, name: str, node: str, cancel: bool, detach: bool) -> None:
+    """Move a volume while both hosts are up. Its tasks run during the first copy, and stop for the last one.
+    Volumes that share a task with it move too. The command returns when the tasks run again.
+    The move goes on if you interrupt it."""
+    if cancel:
+        kept = read_info(agent.call("DELETE", f"{path_of(name)}/move"))
+        console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
+        if not detach:
+            await_tasks(agent, console, [it.name for it in _moved_with(agent, kept)], "the move is cancelled")
+        return
+    volume = read_info(agent.call("POST", f"{path_of(name)}/move", {"Node": node}))
+    if volume.move is None:
+        console.print(f"volume {name} is already on {volume.hostname}")
+        if volume.state == VolumeState.ARRIVING and not detach:
+            _await_arrival(agent, console, volume)
+        return
+    console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
+    if volume.move_warning:
+        console.print(f"warning: {volume.move_warning}")
+    if not detach:
+        _watch_move(agent, console, name, volume.move)
+        _await_arrival(agent, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
+
+
+def _await_arrival(agent: Agent, console: Console, volume: VolumeInfo) -> None:
+    """Wait for this generation of the volume, for the other volumes of its last move, and for their tasks."""
+    done = f"volume {volume.name} is on {settled(agent, volume.name, volume.generation).hostname}"
+    group = _moved_with(agent, volume)
+    for other in (it for it in group if it.state == VolumeState.ARRIVING):
+        settled(agent, other.name, other.generation)
+    for other in (it for it in group if it.name != volume.name):
+        console.print(f"volume {other.name} has moved too, because volumes that share a task stay together")
+    console.print(done)
+    for it in (it for it in group if it.backup_warning):
+        console.print(f"warning: volume {it.name}: {it.backup_warning}")
+    await_tasks(agent, console, [it.name for it in group], done)
+
+
+def _moved_with(agent: Agent, volume: VolumeInfo) -> list[VolumeInfo]:
+    """The volume, and the others of its last move."""
+    move_id = volume.last_move.id if volume.last_move is not None else None
+    volumes = msgspec.json.decode(agent.call("GET", PATH), type=list[VolumeInfo])
+    return [it for it in volumes if it.name == volume.name or (it.last_move is not None and it.last_move.id == move_id)]
+
+
+def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) -> None:
+    """Print the progress until the commit. Raises CommandError if the move fails."""
+    shown, shown_at = started, time.monotonic()
+    for volume in follow(agent, name):
+        if volume is None or volume.move is None or volume.move.id != started.id:
+            last = volume.last_move if volume is not None else None
+            if last is None or last.id != started.id:
+                raise CommandError("another change followed the move", remedy=f"see: swarm volume inspect {name}")
+            if last.error:
+                raise CommandError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
+            return
+        now = time.monotonic()
+        if volume.move.phase != shown.phase or (volume.move != shown and now - shown_at >= PROGRESS_EVERY):
+            shown, shown_at = volume.move, now
+            console.print(_progress(shown))
+
+
+def adopt(agent: Agent, console: Console, name: str, node: str, copy: str, empty: bool, force: bool) -> None:
+    """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
+    owner has left and joined again, to accept a changed disk, or to go back to an old copy.
+    No data is deleted. The command returns when the tasks run."""
+    request = {"Node": node, "Copy": copy, "Empty": empty, "Force": force}
+    adopted = read_info(agent.call("POST", f"{path_of(name)}/adopt", request))
+    done = f"volume {name} is on {settled(agent, name, adopted.generation).hostname}"
+    console.print(done)
+    await_tasks(agent, console, [name], done)
+
+
+def rm(agent: Agent, console: Console, names: list[str]) -> None:
+    """Delete volumes with their data and the old copies of their moves. Backups and other copies stay."""
+    for name in names:
+        backups = agent.optional(f"{path_of(name)}/backups") or {}
+        _remove(agent, name, "")
+        console.print(f"volume {name} is deleted")
+        for copy in backups.get("Copies", ()):
+            console.print(f"  its backups stay in {backup_jobs.place(copy)}")
+
+
+def release(agent: Agent, console: Console, names: list[str]) -> None:
+    """Turn managed volumes into plain ones on their hosts. Their tasks may then start on other hosts, without them."""
+    for name in names:
+        _remove(agent, name, "?keep_data=1")
+        console.print(f"volume {name} is no longer managed")
+
+
+def _remove(agent: Agent, name: str, query: str) -> None:
+    agent.call("DELETE", path_of(name) + query)
+    deadline = time.monotonic() + PATIENCE
+    for volume in follow(agent, name):
+        if volume is None or volume.state not in (VolumeState.REMOVING, VolumeState.RELEASING):
+            return
+        if time.monotonic() > deadline:
+            problem = volume.problem or f"the hosts have not yet removed volume {name}"
+            raise CommandError(f"{problem}; they keep trying")
+
+
+def settings(agent: Agent, console: Console, default: str | None, keep_old: str | None) -> None:
+    """With --default managed, a new service gets the label if it has one replica, or a volume for each slot."""
+    for label, value in ((KEEP_OLD, keep_old), (LABEL, "" if default == LOCAL else default)):
+        if value is not None:
+            agent.set_label(label, value)
+    labels = agent.json("/swarm")["Spec"].get("Labels") or {}
+    console.print(f"default: {labels.get(LABEL, LOCAL)}")
+    console.print(f"keep-old: {labels.get(KEEP_OLD, '7d')}")

@@ -1,0 +1,72 @@
+"""The commands of `swarmctl`, as verbs of `swarm`. They run here, against the socket that leads to a manager."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import os
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from swarm_client.api import caller
+from swarm_client.api.client import ClientError
+
+from . import short_names, ssh_addresses, swarmctl
+from .arguments import Commands, below
+from .cluster.client import Agent, CommandError, console_for
+from .session import Session
+
+ON_HOSTS_ONLY = {
+    "dns": "it asks that host's DNS server",
+    "snapshot restore": "that host's agent reads the file",
+    "state restore": "that host's agent reads the file",
+    "state pack": "it reads that host's disk",
+    "state fetch": "it runs that host's restic",
+}
+_READING = {"status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups", "hosts"}
+_FOR_KEYS = {
+    "explain", "route ls", "route ca", "volume ls", "volume inspect", "volume backup", "volume backups", "volume verify"
+}  # fmt: skip
+"""The other verbs would be refused half-way, or show the key's part as the whole cluster."""
+_INSTEAD_OF_OVERVIEWS = "for your project, use `swarm ps`, `swarm explain`, `swarm route ls` and `swarm volume ls`"
+_WITHOUT_QUORUM = {"status", "members", "mesh"}
+
+
+def add_commands(commands: Commands) -> None:
+    known = set(commands.choices)
+    swarmctl.add_commands(commands)
+    has_screen = sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
+    commands.choices["ui"].add_argument(
+        "--no-browser", dest="browse", action="store_false", default=has_screen, help="only print the address"
+    )
+    for group in (parser for name, parser in commands.choices.items() if name not in known):
+        for parser in (group, *below(group)):
+            if command := parser.get_default("run"):
+                parser.set_defaults(run=partial(_run, parser.prog.partition(" ")[2], command))
+                short_names.add_options(parser)
+
+
+def _run(name: str, command: Callable[..., None], session: Session) -> None:
+    if name in ON_HOSTS_ONLY:
+        raise ClientError(f"run `swarmctl {name}` on a host, because {ON_HOSTS_ONLY[name]}")
+    agent, session.any_host = Agent(swarmctl.DEFAULT_SOCKET), name in _WITHOUT_QUORUM
+    if "agent" in inspect.signature(command).parameters:
+        agent = Agent(Path(session.manager.socket), url=session.manager.endpoint.url)
+        asked = name if getattr(session.options, "lose", None) is None else f"{name} --lose"
+        if session.manager.uses_key and asked not in _FOR_KEYS:
+            remedy = _INSTEAD_OF_OVERVIEWS if name in ("status", "top", "ui") else ""
+            caller.require_administrator(session.client, f"`swarm {asked}`", remedy)
+        if name.split()[-1] not in _READING:
+            session.output.aside(f"On {session.manager}")
+        short_names.resolve(session, name)
+    arguments = argparse.Namespace(**{**vars(session.options), "run": command})
+    arguments.find_addresses = lambda: ssh_addresses.by_node(session.manager)
+    try:
+        swarmctl.execute(agent, arguments, console_for(sys.stdout))
+    except CommandError as error:
+        if error.status == 404 and error.cause == "page not found":
+            cause = f"{session.manager} runs an older release, which lacks `{name}`"
+            raise ClientError(cause, remedy="see `swarm upgrade`") from None
+        raise ClientError(error.cause, remedy=error.remedy) from None

@@ -1,0 +1,113 @@
+"""`swarm host reboot`."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import subprocess
+
+from swarm_cli.output import Output
+from swarm_client.api.client import ClientError
+
+from .listing import show_nodes
+from .operation import chosen, operate
+from .report import Report
+from .server import Server, parse
+
+UNFINISHED = (
+    "A host whose reboot has begun stays paused; `swarm host ls` shows it. Run the same command again to finish, "
+    "or cancel with `swarm host activate HOST`."
+)
+
+
+def reboot(
+    names: list[str],
+    every: bool,
+    if_needed: bool,
+    accept: list[str] | None,
+    ignore_service: list[str] | None,
+    dry_run: bool,
+    timeout: int | None,
+    options: argparse.Namespace,
+    output: Output,
+) -> None:
+    """Reboot hosts one at a time. Tasks without data and the floating address move first; volumes stay.
+
+    It stops before a reboot that would cost more than you accept:
+
+      volume   a service pauses, because its data is on the host
+      data     a service loses what it has in an anonymous volume
+      service  a service has no task for a while
+      router   a name does not answer
+      manager  the only manager is away
+      quorum   too few managers are left
+
+    The next host follows when this one and all services are back.
+    """
+    if every == bool(names):
+        raise ClientError("name the hosts to reboot, or give --all")
+    with operate(chosen(options), output, f"rebooting {', '.join(names) or 'all hosts'}") as operation:
+        servers = operation.servers()
+        targets = list(dict.fromkeys(_find(servers, name) for name in names)) or servers
+        operation.log_in(targets)
+        operation.log_in((server for server in servers if server.is_manager), may_be_down=True)
+        for server in targets:
+            _check_silent_login(server)
+        try:
+            report = operation.play(
+                "reboot",
+                swarm_reboot_hosts=[server.name for server in targets],
+                swarm_reboot_if_needed=if_needed or None,
+                swarm_reboot_accept=accept,
+                swarm_reboot_ignore_services=ignore_service,
+                swarm_reboot_timeout=timeout,
+                swarm_drop_writes=options.drop_writes or None,
+                reboot_acts=not dry_run,
+            )
+        except ClientError as error:
+            raise ClientError(_in_own_terms(str(error))) from None
+        _show_result(report, output, dry_run=dry_run)
+
+
+def _find(servers: list[Server], name: str) -> Server:
+    found = [server for server in servers if server.name == name] or list(filter(parse(name).means, servers))
+    if len(found) != 1:
+        raise ClientError(f"{name} is not one host of the inventory, which has {', '.join(it.name for it in servers)}")
+    return found[0]
+
+
+def _check_silent_login(server: Server) -> None:
+    """The reboot ends the open connection, and Ansible cannot ask for a password or a passphrase."""
+    login = [*(["-l", server.user] if server.user else []), *(["-p", server.port] if server.port else [])]
+    fresh = ("-oControlPath=none", "-oBatchMode=yes", "-oConnectTimeout=30", "-oRemoteCommand=none", "-oRequestTTY=no")
+    words = ["ssh", *fresh, "-oClearAllForwardings=yes", *login, *server.ssh_options, "--", server.address, "true"]
+    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace")
+    if done.returncode:
+        raise ClientError(
+            f"after its reboot, this command must log in to {server} without a question, which fails: "
+            f"{done.stderr.strip()}\nNo host was changed. Use a key, and load it with `ssh-add` if it has a passphrase."
+        )
+
+
+def _in_own_terms(text: str) -> str:
+    """Replace the playbook's variables by options. Only a lost connection keeps it from telling what it has left."""
+    for costs in sorted(re.findall("-e swarm_reboot_accept=([a-z,]+)", text), key=len, reverse=True):
+        options = " ".join(f"--accept {cost}" for cost in costs.split(","))
+        text = text.replace(f"-e swarm_reboot_accept={costs}", options)
+    text = text.replace("-e swarm_reboot_ignore_services=", "--ignore-service ")
+    text = text.replace("playbooks/upgrade.yml", "`swarm upgrade`")
+    return f"{text}\n{UNFINISHED}" if "cannot reach " in text or "Ansible ended" in text else text
+
+
+def _show_result(report: Report, output: Output, *, dry_run: bool) -> None:
+    turns = next(facts["reboot_turns"] for facts in report.facts.values() if "reboot_turns" in facts)
+    hosts = [turn["host"] for turn in turns]
+    if not hosts:
+        output.heading("No host needs a reboot.")
+    elif dry_run:
+        for host in hosts:
+            output.line(f"{host}: {'; '.join(report.facts[host]['reboot_costs']) or 'no cost'}")
+        output.heading("The hosts would reboot in this order. Nothing was changed.")
+    else:
+        show_nodes(report.nodes, output)
+        output.heading(f"Rebooted: {', '.join(hosts)}.")

@@ -1,0 +1,132 @@
+"""Parses the command line of `swarm`, and turns errors into messages and exit codes."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import importlib
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from typing import NoReturn
+
+from swarm_agent import __version__
+from swarm_client.api.client import ApiError, ClientError
+
+from .arguments import CLUSTER, FLAGS, PROJECT, add_shared, below, merge_shared, refuse_empty_targets
+from .compose_advice import ADVICE
+from .groups import overview
+from .output import Output
+from .session import Session
+from .verbs import USAGE_ERROR, Parser
+
+FAILED = 1
+DESCRIPTION = "Works with a cluster from your own machine. `swarm COMMAND --help` explains a command."
+OTHER_MODULES = ("hosts.commands", "cluster_verbs", "completion", "stacks", "docker_cli")
+PROJECT_VERBS = (
+    "deploy", "ps", "logs", "exec", "run", "forward", "restart", "config", "down", "history", "rollback", "env",
+    "up", "stop", "start", "scale", "cp",
+)  # fmt: skip
+
+
+def parser(verb: str = "") -> argparse.ArgumentParser:
+    """Return the parser of the command line. For a project's verb or `host` it lacks most others, to load faster."""
+    project_verbs: Sequence[str] = PROJECT_VERBS
+    other_modules: Sequence[str] = OTHER_MODULES
+    if verb in PROJECT_VERBS:
+        project_verbs, other_modules = [verb], []
+    elif verb == "host":
+        project_verbs, other_modules = [], ["hosts.commands"]
+    top = Parser(prog="swarm", usage="swarm [OPTIONS] COMMAND ...", description=DESCRIPTION)
+    top.add_argument("--version", action="version", version=f"swarm {__version__}")
+    commands = top.add_subparsers(prog="swarm", required=True, metavar="COMMAND", help=argparse.SUPPRESS)
+    for name in project_verbs:
+        importlib.import_module(f"swarm_cli.project.{name}").add_commands(commands)
+    for one in (top, *below(top)):
+        add_shared(one, PROJECT)
+    for name in other_modules:
+        importlib.import_module(f"swarm_cli.{name}").add_commands(commands)
+    for one in (top, *below(top)):
+        add_shared(one, CLUSTER)
+        refuse_empty_targets(one)
+        one.set_defaults(refuse=one.error)  # the innermost wins, and shows its own usage
+    top.description = f"{DESCRIPTION}\n\n{overview(commands)}"
+    return top
+
+
+def _own_parser(verb: str) -> argparse.ArgumentParser:
+    """The parser for this process. Imports leave little garbage, so Python need not search them, now or at the exit."""
+    gc.disable()
+    top = parser(verb)
+    gc.freeze()
+    gc.enable()
+    return top
+
+
+def _verb(words: Sequence[str]) -> str:
+    while words and words[0].partition("=")[0] in FLAGS:
+        words = words[1 if "=" in words[0] else 2 :]
+    return words[0] if words else ""
+
+
+def _interrupt(number: int, _frame: object) -> NoReturn:
+    raise KeyboardInterrupt(number)
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command and return its exit code."""
+    verb = _verb(sys.argv[1:] if arguments is None else arguments)
+    if verb in ADVICE:  # whatever its arguments are
+        Output(sys.stdout, sys.stderr).error(f"`swarm` has no command {verb!r}", ADVICE[verb])
+        return USAGE_ERROR
+    top = _own_parser(verb) if arguments is None else parser(verb)
+    if "_ARGCOMPLETE" in os.environ:
+        importlib.import_module("swarm_cli.completion").answer(top)
+    options, unknown = top.parse_known_args(arguments)
+    if unknown:
+        options.refuse(f"unrecognized arguments: {' '.join(unknown)}")
+    try:
+        merge_shared(options)
+    except ValueError as error:
+        top.error(str(error))
+    # A closed terminal and a cancelled CI job clean up as Ctrl-C does.
+    if arguments is None:
+        for number in (it for it in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(it) is signal.SIG_DFL):
+            signal.signal(number, _interrupt)
+    return _run(options, Output(sys.stdout, sys.stderr))
+
+
+def _cause(error: ClientError) -> str:
+    """The request would only distract from a refusal. It does explain a lost connection, or an unknown route."""
+    is_refusal = isinstance(error, ApiError) and error.status < 500 and error.cause != "page not found"
+    return f"{error.call}: {error.cause}" if error.call and not is_refusal else str(error.cause)
+
+
+def _remind(options: argparse.Namespace, output: Output) -> None:
+    """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
+    chosen = {"--cluster": options.cluster, "-p": options.project_name}
+    if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):
+        output.aside(f"       A command that is named here may need {given} too.")
+
+
+def _run(options: argparse.Namespace, output: Output) -> int:
+    try:
+        with Session(options, output) as session:
+            code = session.call(options.run)
+    except ClientError as error:
+        output.error(_cause(error), error.remedy)
+        if "`swarm " in f"{error.cause} {error.remedy}":
+            _remind(options, output)
+        return FAILED
+    except ValueError as error:
+        output.error(str(error))
+        return FAILED
+    except KeyboardInterrupt as interruption:
+        if advice := getattr(options, "interrupted", ""):
+            output.error(f"interrupted. {advice}")
+        return 128 + int(next(iter(interruption.args), signal.SIGINT))
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes it once more at the end
+        return FAILED
+    return code

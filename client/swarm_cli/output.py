@@ -1,0 +1,146 @@
+"""Prints for a terminal, with colours and progress that updates in place, or else as plain lines."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import sys
+import time
+from collections.abc import Iterable, Sequence
+from typing import TextIO
+
+from swarm_client.api.client import ClientError
+from swarm_client.deploy import progress
+from swarm_client.deploy.progress import Status
+
+from .table import TextTable
+from .table import harmless as harmless
+
+BOLD, DIM, RED, GREEN, YELLOW = "1", "2", "31", "32", "33"
+_SIGNS = {"+": GREEN, "-": RED, "~": YELLOW}
+_MARKS = {progress.READY: ("✓", GREEN), progress.FAILED: ("✗", RED), progress.WAITING: ("·", DIM)}
+_MILESTONES = (progress.WAITING, progress.LIVE, progress.READY, progress.FAILED)
+QUIET_SECONDS = 30  # between other lines about a service, without a terminal
+_SPINNER = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
+
+
+def _is_terminal(stream: TextIO) -> bool:
+    return stream.isatty() and os.environ.get("TERM") != "dumb"
+
+
+class Output:
+    """The command's standard output and standard error."""
+
+    def __init__(self, out: TextIO, errors: TextIO) -> None:
+        self._out, self._errors, self._for_json = out, errors, out
+        self.warnings: list[str] = []
+        self._last: dict[str, tuple[str, str, float]] = {}  # the state, text and time of each service's last line
+        self._drawn = 0
+        self._begun = 0.0
+        self._sections = 0
+
+    def reserve_for_json(self) -> None:
+        """From now on, all text for people goes to standard error."""
+        self._out = self._errors
+
+    @property
+    def is_terminal(self) -> bool:
+        """Whether somebody watches. Otherwise the text ends in a log, which should be short."""
+        return _is_terminal(self._out)
+
+    def relay(self, data: bytes) -> None:
+        """Pass on what another program has drawn for the terminal."""
+        self._out.buffer.write(data)
+        self._out.buffer.flush()
+
+    def _print(self, stream: TextIO, text: str, colour: str = "", rest: str = "") -> None:
+        text, rest = (harmless(it).encode(stream.encoding, "replace").decode(stream.encoding) for it in (text, rest))
+        coloured = colour and _is_terminal(stream) and not os.environ.get("NO_COLOR")
+        print(f"\x1b[{colour}m{text}\x1b[0m" if coloured else text, rest, sep="", file=stream, flush=True)
+
+    def heading(self, text: str) -> None:
+        """Start a section."""
+        self._print(self._out, f"\n{text}" if self._sections else text, BOLD)
+        self._sections += 1
+
+    def diff(self, lines: Iterable[str]) -> None:
+        """Print lines in the colours of their signs."""
+        for line in lines:
+            self._print(self._out, line, _SIGNS.get(line[:1], ""))
+
+    def line(self, text: str, colour: str = "") -> None:
+        """Print one line."""
+        self._print(self._out, text, colour)
+
+    def log(self, prefix: str, colour: str, text: str) -> None:
+        """Print a line of a task behind its coloured name."""
+        self._print(self._out, prefix, colour, text)
+
+    def table(self, titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+        """Print columns without lines, as the docker CLI does."""
+        table = TextTable(*titles)
+        for row in rows:
+            table.add_row(*row)
+        self.line(str(table))
+
+    def json(self, value: object) -> None:
+        """Print a value for programs."""
+        print(json.dumps(value, indent=2), file=self._for_json, flush=True)
+
+    def confirm(self, question: str, given: bool) -> None:
+        """Raise ClientError unless the user agrees, or has done so with --yes."""
+        if given:
+            return
+        if not sys.stdin.isatty():
+            raise ClientError("nothing was changed", remedy="consent with --yes")
+        print(f"{question} [y/N] ", end="", file=self._errors, flush=True)
+        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+            raise ClientError("nothing was changed")
+
+    def aside(self, text: str) -> None:
+        """Tell the user something that does not belong into a pipe."""
+        self._print(self._errors, text, DIM)
+
+    def warn(self, warnings: Iterable[str]) -> None:
+        """Print the warnings that are new."""
+        for warning in warnings:
+            if warning not in self.warnings:
+                self.warnings.append(warning)
+                self._print(self._errors, f"warning: {warning}", YELLOW)
+
+    def error(self, cause: str, remedy: str = "") -> None:
+        """Print why the command failed, and below it what to do."""
+        first, *rest = [*cause.split("\n"), *remedy.splitlines()]
+        self._print(self._errors, f"\nerror: {first}" if self._sections else f"error: {first}", RED)
+        for line in rest:
+            self._print(self._errors, f"       {line}")
+
+    def progress(self, statuses: dict[str, Status]) -> None:
+        """Show the services. Without a terminal, or in one that is too low for them, print a line when one
+        waits, is live, is ready or fails, and the news of one that takes long."""
+        if not self._begun:
+            self._begun = time.monotonic()
+            self.heading("Services")
+        seconds, size = time.monotonic() - self._begun, shutil.get_terminal_size()
+        width = max(map(len, statuses))
+        if self.is_terminal and len(statuses) < size.lines:
+            self._redraw(statuses, width, seconds, size.columns)
+            return
+        for name, status in statuses.items():
+            text = re.sub(r"[0-9.]+ [kMG]?B", "", status.text)  # a download's progress is no news
+            last_state, last_text, last_time = self._last.get(name, ("", "", 0.0))
+            is_milestone = status.state in _MILESTONES and status.state != last_state
+            if is_milestone or (text != last_text and seconds - last_time >= QUIET_SECONDS):
+                self._last[name] = status.state, text, seconds
+                self._print(self._out, f"{seconds:6.1f}s  {name:{width}}  {status.state:7}  {status.text}")
+
+    def _redraw(self, statuses: dict[str, Status], width: int, seconds: float, columns: int) -> None:
+        self._out.write(f"\x1b[{self._drawn}F" if self._drawn else "")
+        for name, status in statuses.items():
+            mark, colour = _MARKS.get(status.state, (_SPINNER[int(seconds * 6) % len(_SPINNER)], ""))
+            line = f"{mark} {name:{width}}  {' '.join(harmless(status.text).split())}"
+            self._out.write("\x1b[2K")
+            self._print(self._out, line if len(line) < columns else f"{line[: columns - 2]}…", colour)
+        self._drawn = len(statuses)

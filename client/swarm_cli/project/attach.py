@@ -1,0 +1,143 @@
+"""What `exec` and `run` share: their options, and the connection of this terminal or pipe to a process.
+
+A stream that breaks looks like one that has ended, and the process then sees a plain end of its input. So a second,
+silent request goes the same way as a *witness*. If that one is cut, half a dump does not pass for a whole one.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import errno
+import http.client
+import os
+import select
+import signal
+import socket
+import stat
+import termios
+import threading
+import time
+import tty
+from collections.abc import Callable, Iterator
+
+from swarm_cli.arguments import positive
+from swarm_client.api.client import ClientError
+
+from .spool import spooled
+from .streams import PIECE, STDOUT, Stream, open_stream
+
+LOST = "the connection to the task was lost, so the command's input or output may be incomplete"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Compose's options for a command in a container."""
+    add = parser.add_argument
+    add("-d", "--detach", action="store_true", help="do not wait for the command")
+    add("-e", "--env", action="append", default=[], metavar="NAME[=VALUE]", help="set a variable, or pass on yours")
+    add("-u", "--user", default="", help="run as this user")
+    add("-w", "--workdir", default="", metavar="PATH", help="run in this folder")
+    add("-T", "--no-tty", "--no-TTY", action="store_true", help="use no terminal; a pipe never gets one")
+    add("-i", "-t", "--interactive", "--tty", action="store_true", help="the default")
+    add("--index", type=positive, help="the number of the replica (default: the first)")
+    add("service", metavar="SERVICE", help="its name in the compose file")
+    add("command", metavar="COMMAND", nargs=argparse.REMAINDER, help="with its arguments")
+
+
+def wants_terminal(options: argparse.Namespace) -> bool:
+    """A terminal would change the bytes of a pipe."""
+    return not options.no_tty and not options.detach and os.isatty(0) and os.isatty(1)
+
+
+def variables(options: argparse.Namespace) -> list[str]:
+    """Raises ClientError."""
+    for name in (it for it in options.env if "=" not in it and it not in os.environ):
+        raise ClientError(f"--env {name}: that variable is not set here")
+    return [it if "=" in it else f"{it}={os.environ[it]}" for it in options.env]
+
+
+class Witness:
+    """Waits for the removal of a task's container."""
+
+    def __init__(self, path: str, task_id: str) -> None:
+        self._stream = open_stream(path, "POST", f"/containers/{task_id}/wait", condition="removed")
+
+    def confirm(self) -> None:
+        """Raise ClientError if the way to the container has broken."""
+        if select.select([self._stream.sock], [], [], 0.02)[0]:
+            try:
+                self._stream.response.read()
+            except (OSError, http.client.HTTPException):
+                raise ClientError(LOST) from None
+
+    def close(self) -> None:
+        self._stream.close()
+
+
+def carry(stream: Stream, terminal: bool, resize: Callable[..., object]) -> None:
+    """Copy both ways until the process closes its output. `resize` gets the terminal's `h` and `w`."""
+    unread: list[OSError] = []
+    with contextlib.closing(stream), _raw(resize) if terminal else contextlib.nullcontext():
+        threading.Thread(target=_send_input, args=(stream.sock, unread), daemon=True).start()
+        try:
+            frames = stream.frames(terminal)
+            for number, data in spooled(frames) if stat.S_ISFIFO(os.fstat(1).st_mode) else frames:
+                _write(1 if number == STDOUT else 2, data)
+        except ClientError:
+            raise ClientError(LOST) from None
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise ClientError(f"cannot write the command's output: {error.strerror}") from None
+    if unread:
+        raise ClientError(f"the command got only a part of its input: {unread[0].strerror}")
+
+
+def _write(descriptor: int, data: bytes) -> None:
+    while data:
+        try:
+            data = data[os.write(descriptor, data) :]
+        except BlockingIOError:  # another program in the pipeline has made it so
+            select.select([], [descriptor], [])
+
+
+def _send_input(sock: socket.socket, unread: list[OSError]) -> None:
+    with contextlib.suppress(OSError):  # the process need not read all of it
+        while data := _read_input(unread):
+            sock.sendall(data)
+        sock.shutdown(socket.SHUT_WR)
+
+
+def _read_input(unread: list[OSError]) -> bytes:
+    try:
+        select.select([0], [], [])
+        return os.read(0, PIECE)
+    except OSError as error:
+        unread += [error] if error.errno != errno.EBADF else []  # nohup gives an input that cannot be read
+        return b""
+
+
+@contextlib.contextmanager
+def _raw(resize: Callable[..., object]) -> Iterator[None]:
+    """Every key goes to the process, also Ctrl-C."""
+
+    def tell() -> None:
+        for _attempt in range(10):  # the engine refuses until the process runs
+            with contextlib.suppress(ClientError, OSError):
+                size = os.get_terminal_size(1)
+                resize(h=size.lines, w=size.columns)
+                return
+            time.sleep(0.1)
+
+    def changed(*_signal: object) -> None:
+        threading.Thread(target=tell, daemon=True).start()
+
+    before, handler = termios.tcgetattr(0), signal.signal(signal.SIGWINCH, changed)
+    try:
+        tty.setraw(0, termios.TCSADRAIN)
+        changed()
+        yield
+    finally:
+        signal.signal(signal.SIGWINCH, handler)
+        with contextlib.suppress(termios.error):  # the terminal was closed
+            termios.tcsetattr(0, termios.TCSADRAIN, before)

@@ -1,0 +1,146 @@
+"""The builds of `swarm deploy`: on the manager, on another host, or on this machine."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import subprocess
+from dataclasses import replace
+from functools import cached_property, partial
+from typing import IO
+
+from swarm_agent.model.words import size_text
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.compose.builds import Build
+from swarm_client.compose.translation import Translation
+from swarm_client.deploy.data.project_folders import shown
+from swarm_client.deploy.desired import LOCAL, Desired, Options
+from swarm_client.deploy.image.build_host import socket_of_host
+from swarm_client.deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
+from swarm_client.deploy.image.uploading import NEEDS_ALL, layers_present, upload
+from swarm_client.project.builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
+from swarm_client.project.builder_taken import with_taken_images
+
+
+def add_build_options(parser: argparse.ArgumentParser) -> None:
+    either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
+    either("--build", help="build images even if their files have not changed")
+    either("--no-build", help="send the images that this machine's engine has under the services' image names")
+    parser.add_argument(
+        "--builder",
+        metavar="local|HOST",
+        help="build with this machine's engine, or on that host (default: on the manager; local for an access key)",
+    )
+
+
+class Building:
+    """Call `translated` and `start` before the deployment, and `close` after it. The methods raise ClientError."""
+
+    def __init__(self, session: Session) -> None:
+        self._session, self._output = session, session.output
+        self._no_build, self._builder = session.options.no_build, session.options.builder
+        self._builds: dict[str, Build] = {}
+        self._desired, self._options = Desired(""), Options()
+        self._relay = contextlib.ExitStack()
+        if self._builder == "":
+            raise ClientError("--builder is empty; check the variable that should give it")
+        if self._no_build and self._builder not in (None, LOCAL):
+            raise ClientError("--no-build takes this machine's images, so it needs no host to build on")
+
+    @cached_property
+    def _engine(self) -> LocalEngine:
+        return LocalEngine([endpoint.url for endpoint in self._session.manager.target.endpoints])
+
+    def translated(self, found: Translation, stack: str) -> Translation:
+        """The project as it is to be deployed."""
+        self._builds = found.builds
+        return with_taken_images(found, stack, self._engine.inspect) if self._no_build else found
+
+    def start(self, desired: Desired, options: Options) -> Options:
+        """Returns the options with the builder."""
+        manager, path = self._session.manager, ""
+        uses_key = manager.uses_key
+        if uses_key and self._builder not in (None, LOCAL):
+            raise ClientError("an access key builds on this machine; leave out --builder")
+        builder = LOCAL if uses_key or self._no_build else self._builder or ""
+        if builder not in ("", LOCAL):
+            path = self._relay.enter_context(socket_of_host(manager.client, manager.socket, builder))
+        self._desired = desired
+        self._options = replace(
+            options, builder=builder, builder_socket=path, local_platform=self._engine.platform, uses_key=uses_key
+        )
+        return self._options
+
+    def close(self) -> None:
+        self._relay.close()
+
+    def build(self, digest: str, arguments: list[str]) -> str:
+        """An images.Builder."""
+        recipe = self._desired.builds[digest]
+        subject = shown(recipe["folder"]) if recipe["folder"] else recipe["tags"][0]
+        self._output.heading(f"{'Sending' if recipe['folder'] or 'taken' in recipe else 'Building'} {subject}")
+        if self._options.builder == LOCAL:
+            self._send(digest)
+            return ""
+        build, path = self._builds[digest], self._options.builder_socket
+        engine = [f"--host=unix://{path}"] if path else self._session.manager.docker_options()
+        environment = {**without_endpoint(), **build.environment, **BUILD_ENVIRONMENT}
+        with packed(subject, build) as archive:
+            return self._run(subject, ["docker", *engine, *arguments], archive, environment, not recipe["folder"])
+
+    @cached_property
+    def _local(self) -> LocalBuilder:
+        return LocalBuilder(self._engine, self._desired.builds, self._builds, self._run, self._options.pull_bases)
+
+    def _send(self, digest: str) -> None:
+        try:
+            self._upload(digest, partial(layers_present, self._session.client, self._desired.name))
+        except ClientError as error:
+            if not str(error).startswith(NEEDS_ALL):
+                raise
+            self._upload(digest, lambda _layers: 0)
+
+    def _upload(self, digest: str, present: Present) -> None:
+        with self._local.upload(digest, present) as file:
+            upload(self._session.manager.socket, self._desired.name, digest, file)
+            self._output.line(f"Sent {size_text(file.tell())}.")
+
+    def _run(
+        self, subject: str, command: list[str], stdin: IO[bytes], environment: dict[str, str], is_shown: bool = True
+    ) -> str:
+        """Run the docker CLI, which brings BuildKit, the user's logins and its own display of the progress.
+
+        Returns its output, which names the images that the classic builder has left."""
+        try:
+            code, printed = _relayed(command, stdin, environment, self._output, is_shown)
+        except FileNotFoundError:
+            raise ClientError(f"building {subject} needs the docker CLI on this machine; install it") from None
+        if code:
+            raise BuildFailed(f"the build of {subject} failed; no service was changed", printed)
+        return printed
+
+
+def _relayed(
+    command: list[str], stdin: IO[bytes], environment: dict[str, str], output: Output, is_shown: bool
+) -> tuple[int, str]:
+    """Return a command's exit code and output. A terminal shows it at once, and BuildKit draws on standard error.
+    A log gets it only if the command does not succeed."""
+    printed, code = bytearray(), None
+    errors = None if output.is_terminal else subprocess.STDOUT
+    with subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, stderr=errors, env=environment) as process:
+        assert process.stdout is not None
+        try:
+            while piece := os.read(process.stdout.fileno(), 65536):
+                printed += piece
+                if is_shown and output.is_terminal:
+                    output.relay(piece)
+            code = process.wait()
+            return code, printed.decode(errors="replace")
+        finally:
+            process.kill()
+            if code != 0 and not output.is_terminal:
+                for line in printed.decode(errors="replace").splitlines():
+                    output.line(line)

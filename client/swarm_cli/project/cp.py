@@ -1,0 +1,77 @@
+"""`swarm cp`: copies files between this machine and a task on any host. The docker CLI packs and unpacks them."""
+
+from __future__ import annotations
+
+import argparse
+import re
+
+from swarm_cli.arguments import Commands, add_verb, positive
+from swarm_cli.docker_cli import run_docker
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api import caller
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.desired import Json
+
+from .cp_mounts import check_source, check_target
+from .stack import Stack
+
+_IN_TASK = re.compile(r"(?P<service>\w[\w.-]*):(?P<path>.*)", re.DOTALL)
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "cp", copy, "copy files from or to a service's tasks")
+    parser.add_argument("source", metavar="SOURCE", help="SERVICE:PATH, or a path on this machine")
+    parser.add_argument("target", metavar="TARGET", help="the other of the two; - is a tar stream")
+    parser.add_argument("--index", type=positive, metavar="N", help="only this replica")
+    parser.add_argument("-a", "--archive", action="store_true", help="as in docker cp: a task's user owns what it gets")
+    parser.add_argument("-L", "--follow-link", action="store_true", help="follow a symbolic link in SOURCE")
+
+
+def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
+    """Copy from the first replica of a service, or to all that run. Only what lands in a volume outlasts the task.
+
+    swarm cp web:/app/report.csv .
+    swarm cp ./logo.png web:/app/uploads/
+    """
+    source, target = _IN_TASK.fullmatch(options.source), _IN_TASK.fullmatch(options.target)
+    remote = source or target
+    if remote is None:
+        raise ClientError("one side must be SERVICE:PATH", remedy="try `swarm cp web:/app/report.csv .`")
+    if source and target:
+        remedy = "copy to this machine first, or begin a local path that has a colon with ./"
+        raise ClientError("only one side can be SERVICE:PATH", remedy=remedy)
+    if not remote["path"]:
+        raise ClientError(f"{remote[0]} lacks a path", remedy=f"write one after the colon, as in {remote[0]}/tmp")
+    stack = Stack(session)
+    if stack.manager.uses_key:
+        remedy = "use a pipe, as in `swarm exec SERVICE cat PATH > FILE`"
+        caller.require_administrator(stack.client, "`swarm cp`", remedy)
+    [service] = stack.services([remote["service"]], runs=True)
+    tasks = [stack.running_task(service, options.index)]
+    if target and not options.index:
+        tasks = _running(stack, service) or tasks
+    if options.source == "-" and len(tasks) > 1:
+        raise ClientError("standard input can go to only one replica", remedy="choose it with --index")
+    for task in tasks:
+        path = remote["path"]
+        output.warn(check_target(task, options.source, path) if target else check_source(task, path))
+    flags = [*["--archive"] * options.archive, *["--follow-link"] * options.follow_link]
+    codes = []
+    for task in tasks:
+        output.aside(f"{'To' if target else 'From'} {stack.label(service, task)} on {stack.host(task)}, {stack}")
+        inside = f"{task['ID']}:{remote['path']}"
+        sides = [options.source, inside] if target else [inside, options.target]
+        code = run_docker(stack.manager, ["cp", *flags, "--", *sides])
+        codes.append((stack.label(service, task), code))  # during an update, two tasks have one name
+        if code > 128 or len(tasks) == 1:  # a signal has ended it, or the CLI has said all
+            return code
+    if failed := [name for name, code in codes if code]:
+        reached = ", ".join(name for name, code in codes if not code)
+        raise ClientError(f"the copy failed for {', '.join(failed)}; it reached {reached or 'no replica'}")
+    return 0
+
+
+def _running(stack: Stack, service: Json) -> list[Json]:
+    alive = [task for task in stack.tasks([service]) if task["Status"]["State"] in ("running", "starting")]
+    return [task for task in alive if task["DesiredState"] in ("running", "complete")]

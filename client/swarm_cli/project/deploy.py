@@ -1,0 +1,194 @@
+"""`swarm deploy`: reads the project, prints the plan, builds, applies, and prints the addresses."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+from dataclasses import dataclass, field
+from functools import partial
+
+from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Project, stack_name_of
+from swarm_client.compose.translation import translate
+from swarm_client.deploy.changes import Plan
+from swarm_client.deploy.data.backup_plans import described
+from swarm_client.deploy.desired import Desired, Json, Options
+from swarm_client.deploy.plan.selection import narrowed
+from swarm_client.deploy.progress import Status
+from swarm_client.deploy.reading import recall_folders
+from swarm_client.deploy.run import Deployment
+from swarm_client.deploy.state import of_stack
+from swarm_client.project.origin import origin_of
+from swarm_client.resources.history import read_history
+from swarm_client.resources.repositories import limited_to
+from swarm_client.resources.volumes import level_of
+from swarm_client.transport.manager import Manager
+
+from .building import Building, add_build_options
+from .files import read_with_stored
+from .plan_text import address_lines, folder_lines, origin_lines, plan_lines, unread_lines
+from .result import Report, add_json, reported
+
+
+def add_commands(commands: Commands) -> None:
+    add_arguments(add_verb(commands, "deploy", deploy, "build and deploy a Compose project"))
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_services(parser)
+    add = partial(parser.add_argument, action="store_true")
+    add("--dry-run", help="print the plan and change nothing")
+    add("--no-deps", help="leave what the named services depend on as it is, even if the files change it")
+    add_build_options(parser)
+    add("--pull", help="use the newest build of each tag, also for base images")
+    add("--prune", "--remove-orphans", help="remove services that the files lack")
+    add("--no-registry-auth", help="do not give your Docker logins to the cluster")
+    add("--take-over", help="deploy although the stack is another project's, or its data another stack's")
+    add("--allow-empty", help="let empty variables, and empty or unfetched files, replace deployed ones")
+    add("--allow-older", help="deploy although the commit is an ancestor of the one that runs")
+    add_drop_writes(parser)
+    for side in ("task", "project"):
+        summary = f"if a task and the project have both changed this file or folder, keep the {side}'s version"
+        parser.add_argument(f"--keep-{side}", action="append", default=[], metavar="PATH", help=summary)
+    add_timeout(parser)
+    add_json(parser)
+    parser.set_defaults(interrupted="Updates that have begun go on; run the command again to finish the deployment.")
+
+
+def deploy(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Build and deploy a Compose project, and wait until it runs.
+
+    With names, it changes only those services. It refuses if one that they depend on would change too.
+    """
+    with reported(options, output) as report, contextlib.closing(Building(session)) as building:
+        _deploy(session, options, output, report, building)
+
+
+def _deploy(session: Session, options: argparse.Namespace, output: Output, report: Report, building: Building) -> None:
+    desired, origin = _read(session, building)
+    desired = narrowed(desired, options.services, options.no_deps, options.prune)
+    report.stack, report.commit = desired.name, origin["Commit"]
+    recorded = limited_to(origin, desired.named)
+    deployment = Deployment(session.client, desired, building.start(desired, _options(options, recorded)))
+    outcome = report.outcome = deployment.outcome
+    terminal = _Terminal(output, session.manager, desired, building, origin, outcome.warnings)
+    try:
+        if options.dry_run:
+            terminal.planned(deployment.preview())
+            output.diff(unread_lines(outcome.plan.unread))
+            return
+        deployment.run(terminal)
+    finally:
+        report.planned = terminal.plans[0].changes if terminal.plans else []
+        for backup in outcome.backups:  # also after a failed migration
+            output.line(f"Made {described(backup)} before {backup['Before']}.")
+        output.warn(outcome.warnings)
+    running = f"runs {', '.join(desired.named)}" if desired.named else "is running"
+    output.heading(f"Stack {desired.name} {running}")
+    if outcome.addresses or outcome.urls or not desired.named:  # the other services may have ports
+        output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
+    _show_losses(session, desired.name)
+
+
+def _show_losses(session: Session, stack: str) -> None:
+    """The deployment has succeeded, whatever happens here."""
+    try:
+        report = session.client.get("/swarm-agent/v1/losses", stack=stack)
+    except ClientError as error:
+        if getattr(error, "status", 0) != 404:  # agents before 0.6
+            session.output.warn([f"cannot tell what the loss of a host would cost: {error}"])
+        return
+    sentences = [f"{report['Summary']}."]
+    may_explain = not session.manager.uses_key  # --lose is for administrators
+    is_same_as_all = len(report.get("Hosts", ())) == 1 and report.get("NoOffsiteCopy")  # as in the next sentence
+    if report["Severity"] != "ok" and may_explain and not is_same_as_all:
+        sentences.append("See `swarm explain --lose`.")
+    if report.get("NoOffsiteCopy"):
+        advice = ": see `swarm explain --lose all`" if may_explain else ""
+        sentences.append(f"The cluster's data has no off-site copy{advice}.")
+    session.output.line(" ".join(sentences))
+
+
+def _read(session: Session, building: Building) -> tuple[Desired, Json]:
+    findings = Findings()
+    try:
+        project = read_with_stored(session, findings)
+        found = translate(project, partial(recall_folders, session.client, project.name))
+        _check_linked_name(session, project)
+        found = building.translated(found, project.name)
+        desired = Desired(project.name, contents=found.contents, **found.desired)
+        return desired, origin_of(project, found.builds.values())
+    finally:
+        session.output.warn(findings.warnings)
+
+
+def _check_linked_name(session: Session, project: Project) -> None:
+    """A link gives the folder a second name. A second stack under it would begin without the data of the first."""
+    folder = project.request.folder
+    linked, real = (stack_name_of(os.path.basename(path)) for path in (folder, os.path.realpath(folder)))
+    if project.request.name or project.document.has("name") or real in ("", linked):
+        return
+    if _exists(session, real) and not _exists(session, linked):
+        raise ClientError(
+            f"the link {folder} names the stack {linked}, but the cluster has stack {real}, which is the folder's own "
+            f"name. Choose one with --project-name, or set name in the compose file."
+        )
+
+
+def _exists(session: Session, stack: str) -> bool:
+    client = session.client
+    return bool(client.get("/services", filters=of_stack(stack)) or read_history(client, stack, level_of(client)))
+
+
+def _options(options: argparse.Namespace, origin: Json) -> Options:
+    return Options(
+        prune=options.prune,
+        resolve_image="always" if options.pull else "changed",
+        rebuild=options.build or options.pull,
+        pull_bases=options.pull,
+        timeout=options.timeout,
+        take_over=options.take_over,
+        allow_empty=options.allow_empty,
+        allow_older=options.allow_older,
+        drop_writes=options.drop_writes,
+        keep_task=options.keep_task,
+        keep_project=options.keep_project,
+        origin=origin,
+        logins={"with_registry_auth": not options.no_registry_auth},
+    )
+
+
+@dataclass
+class _Terminal:
+    """The command as a deployment's frontend."""
+
+    output: Output
+    manager: Manager
+    desired: Desired
+    building: Building
+    origin: Json
+    warnings: list[str]
+    plans: list[Plan] = field(default_factory=list)
+
+    def waiting(self, holder: str) -> None:
+        self.output.heading(f"Waiting: {holder}")
+
+    def planned(self, plan: Plan) -> None:
+        self.output.warn(self.warnings)
+        if not self.plans:
+            self.output.heading(f"Stack {self.desired.name} on {self.manager}")
+            self.output.diff([*origin_lines(self.origin), *plan_lines(plan)])
+        told = [entry for earlier in self.plans for entry in earlier.kept_folders]
+        self.output.diff(folder_lines([entry for entry in plan.kept_folders if entry not in told]))
+        self.plans.append(plan)
+
+    def build(self, digest: str, arguments: list[str]) -> str:
+        return self.building.build(digest, arguments)
+
+    def progress(self, statuses: dict[str, Status]) -> None:
+        self.output.progress(statuses)

@@ -1,0 +1,90 @@
+"""`swarm down`: removes a project from the cluster, and keeps its data."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+from functools import partial
+
+from swarm_agent.model.words import counted
+from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api import caller
+from swarm_client.api.client import ApiError, ClientError
+from swarm_client.deploy.checking import refusals_of
+from swarm_client.deploy.data import writes
+from swarm_client.deploy.deployed import plan_down
+from swarm_client.deploy.desired import RUN_STACK
+from swarm_client.resources import history
+from swarm_client.resources.repositories import limited_to
+from swarm_client.resources.stack_variables import list_variables
+
+from .changing import Changing
+from .known import check_name
+from .plan_text import plan_lines
+from .stack import Stack
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "down", down, "remove the project's services, and keep its data")
+    add_services(parser)
+    add = partial(parser.add_argument, action="store_true")
+    add("--dry-run", help="print the plan and change nothing")
+    add("--forget", help="also delete the history, with the old secrets in it")
+    add("--remove-orphans", help="the default")
+    add("-y", "--yes", help="do not ask about data that is outside of the volumes")
+    add("-v", "--volumes", help=argparse.SUPPRESS)
+    add_timeout(parser)
+    parser.set_defaults(interrupted="Run the command again to remove the rest.")
+
+
+def down(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Remove the project's services, networks, secrets and configs, and wait until its tasks have ended.
+
+    Volumes, backups, variables and the history stay. `swarm deploy` or `swarm rollback` brings the project back.
+    It fails if -p names a stack that the cluster has no trace of. With --forget, that is only a warning.
+    """
+    if options.volumes:
+        raise ClientError("`down` never deletes data; afterwards, delete each volume with `swarm volume rm`")
+    stack = Stack(session)
+    if not _names_only_runs(stack, options):
+        caller.require_administrator(stack.client, "`swarm down`")  # a key may remove services, as a deployment does
+    changing = Changing(session, stack, lock=not options.dry_run)
+    named = stack.services(options.services, runs=True) if options.services else []
+    state, plan = changing.state, plan_down(changing.state, named)
+    if not plan.changes:
+        check_name(session, stack, may_be_absent=options.forget)
+    leaving = {getattr(change, "name", "") for change in plan.changes} & state.services.keys()
+    only = sorted(map(state.short, leaving)) if leaving != state.services.keys() else []
+    if options.forget and leaving != state.services.keys():
+        remedy = "leave out --forget, or remove all services"
+        raise ClientError("--forget deletes the history of the whole stack, so nothing was changed", remedy=remedy)
+    if options.forget and state.history:
+        entries = counted(len(state.history), "entry", "entries")
+        plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
+    plan.notes += [
+        f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
+    ]
+    if not named and list_variables(stack.client, stack.name):
+        plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
+    output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
+    output.diff(plan_lines(plan))
+    losses = [*writes.losses(state, plan), *stack.anonymous_data([state.services[name] for name in sorted(leaving)])]
+    with contextlib.suppress(ApiError):  # a removal needs no check, only its warnings
+        refusals_of(stack.client, plan, lambda *_: "")
+    output.warn([*plan.warnings, *losses])
+    if options.dry_run:
+        output.line("Nothing was changed.")
+        return
+    output.confirm("Remove it anyway?", options.yes or not losses)
+    with changing.recorded("removed", **limited_to({}, only)) if leaving else contextlib.nullcontext():
+        changing.apply(plan)
+    if options.forget and state.level >= history.LEVEL:
+        history.forget(stack.client, stack.name)
+
+
+def _names_only_runs(stack: Stack, options: argparse.Namespace) -> bool:
+    """Whoever may start a run may end it."""
+    named = stack.services(options.services, runs=True) if options.services and not options.forget else []
+    return bool(named) and all(RUN_STACK in it["Spec"]["Labels"] for it in named)

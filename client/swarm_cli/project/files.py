@@ -1,0 +1,128 @@
+"""Finds and reads the project that the options or the working folder name. The functions raise ComposeError."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+from dataclasses import replace
+
+from swarm_cli.session import Session
+from swarm_client.api.client import ApiError, ClientError
+from swarm_client.compose.finding import Recall, completed, working_folder
+from swarm_client.compose.nodes import ComposeError, Findings, Node
+from swarm_client.compose.project import Project, load, outline
+from swarm_client.compose.request import Request, read_local
+from swarm_client.resources.stack_variables import list_variables, read_variables
+
+_STDIN = {"-", "/dev/stdin", "/dev/fd/0"}
+
+
+def _absolute(path: str) -> str:
+    return os.path.normpath(os.path.join(working_folder(), path))
+
+
+def _reader(options: argparse.Namespace) -> Request:
+    """All requests of one run share what they have read, because a file may be a pipe."""
+
+    def read(path: str) -> bytes:
+        return sys.stdin.buffer.read() if path == _absolute("-") else read_local(path)
+
+    return Request([], "", read=read, files=vars(options).setdefault("read files", {}))
+
+
+def read_file(options: argparse.Namespace, path: str) -> bytes:
+    """A file that an argument names; "-" is standard input."""
+    return _reader(options).content(Node(_absolute(path), ""))
+
+
+def _request(options: argparse.Namespace, findings: Findings, recall: Recall | None = None) -> Request:
+    if not re.fullmatch(r"([a-z0-9][a-z0-9_-]*)?", options.project_name or ""):
+        raise ComposeError("a project's name may have only lower-case letters, digits, hyphens and underscores")
+    if sum(not _STDIN.isdisjoint(paths) for paths in (options.files, *([it] for it in options.env_files))) > 1:
+        raise ComposeError("standard input can be only one of the files")
+    folder = _absolute(options.project_directory) if options.project_directory else ""
+    files = [_absolute(path) for path in options.files]
+    if "-" in options.files:
+        piped = _absolute("-")
+        folder = folder or os.path.dirname(next((path for path in files if path != piped), piped))
+    request = replace(
+        _reader(options),
+        sources=files,
+        folder=folder,
+        name=options.project_name or "",
+        variables=dict(os.environ),
+        profiles=options.profiles,
+    )
+    return completed(request, working_folder(), options.env_files, findings, recall)
+
+
+def read_project(options: argparse.Namespace, findings: Findings) -> Project:
+    """The whole project, without the cluster's variables."""
+    return load(_request(options, findings), findings)
+
+
+def read_with_stored(session: Session, findings: Findings) -> Project:
+    """The whole project, with the variables that the cluster keeps for its stack. Raises ClientError too."""
+    try:
+        request = _request(session.options, findings, lambda stack: read_variables(session.client, stack))
+    except ClientError as failure:
+        if isinstance(failure, ApiError) and failure.status == 403:  # a key's role or stack; no variable would help
+            raise
+        try:
+            read_project(session.options, findings)
+        except ComposeError as error:
+            raise ComposeError(f"{error}\nThe cluster's variables were not read: {failure}") from None
+        raise
+    project = load(request, findings)
+    unset = {it["name"] for it in findings.blanks if not it["default"]} - request.variables.keys()
+    if unset and not request.stored:
+        findings.warnings += _stored_elsewhere(session, project.name, unset)
+    return project
+
+
+def _stored_elsewhere(session: Session, stack: str, unset: set[str]) -> list[str]:
+    """The folder may have another name here, or the stack's name may come from a `.env` that this machine lacks."""
+    others = ", ".join(dict.fromkeys(it["Stack"] for it in list_variables(session.client) if it["Name"] in unset))
+    text = (
+        f"stack {stack} has no stored variables, but some that it lacks are stored for {others}. If you mean that "
+        f"stack, name it with --project-name. To copy them, use `swarm env import --from STACK`."
+    )
+    return [text] if others else []
+
+
+def project_folder(options: argparse.Namespace) -> str:
+    """Where the project's relative paths start; the working folder if there is no project."""
+    try:
+        return _request(options, Findings()).folder
+    except ComposeError:
+        return working_folder()
+
+
+def name_elsewhere(options: argparse.Namespace) -> str:
+    """The stack's name on a machine that has the project's files and none of its variables; "" if it has none."""
+    try:
+        request = _request(options, Findings())
+        return outline(replace(request, name="", variables={}))[0]
+    except ComposeError:
+        return ""
+
+
+def find_stack(options: argparse.Namespace) -> tuple[str, str]:
+    """The stack's name, and the folder of the files that gave it. It needs no variable or secret of the services.
+    With a given name, it needs no file at all, and the folder is ""."""
+    if name := options.project_name or os.environ.get("COMPOSE_PROJECT_NAME"):
+        return str(name), ""
+    try:
+        request = _request(options, Findings())
+        if name := outline(request)[0]:
+            return name, request.folder
+        raise ComposeError("the folder's name gives no name for the stack")
+    except ComposeError as error:
+        raise ComposeError(f"{error}\nOr name the stack with --project-name.") from None
+
+
+def service_names(options: argparse.Namespace) -> list[str]:
+    """The services that the files declare themselves."""
+    return outline(_request(options, Findings()))[1]

@@ -1,0 +1,52 @@
+"""`swarm history`: the deployments of a project."""
+
+from __future__ import annotations
+
+from swarm_cli.arguments import Commands, add_format, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.deploy.data.backup_plans import ID, backups_of
+from swarm_client.deploy.desired import Json
+from swarm_client.resources.history import LEVEL, read_history
+
+from .known import check_name
+from .stack import Stack, moment
+
+_FIELDS = ("Number", "CreatedAt", "User", "Commit", "Result", "Restores", "Kept", "Images", "Source")
+
+
+def add_commands(commands: Commands) -> None:
+    add_format(add_verb(commands, "history", history, "list the project's deployments"))
+
+
+def history(session: Session, output: Output, form: str) -> None:
+    """List the deployments, oldest first. `swarm rollback` can restore those that are kept."""
+    stack = Stack(session)
+    stack.require_level("history")
+    entries = read_history(stack.client, stack.name, LEVEL)
+    if not entries:
+        check_name(session, stack)
+    if form == "json":
+        output.json([{key: entry.get(key) for key in _FIELDS} | {"Backups": backups_of(entry)} for entry in entries])
+    elif entries:
+        titles = ("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT")
+        if any(map(backups_of, entries)):
+            output.table((*titles, "BACKUP"), ((*_cells(entry), _backups(entry)) for entry in entries))
+        else:
+            output.table(titles, map(_cells, entries))
+    else:
+        output.aside(f"No deployment is recorded for {stack}")
+
+
+def time_of(entry: Json) -> str:
+    """When a deployment began, in this machine's zone."""
+    return moment(entry["CreatedAt"]).astimezone().strftime("%Y-%m-%d %H:%M %Z")
+
+
+def _cells(entry: Json) -> tuple[object, ...]:
+    result = entry["Result"] + (f" (rollback to {entry['Restores']})" if entry["Restores"] else "")
+    return entry["Number"], time_of(entry), entry["User"], entry["Commit"], result, "yes" if entry["Kept"] else ""
+
+
+def _backups(entry: Json) -> str:
+    return ", ".join(f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups_of(entry))

@@ -1,0 +1,157 @@
+"""Formats a deployment's plan as a diff, and its addresses as a table. No I/O."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from swarm_client.deploy.changes import (
+    BackUp,
+    BuildImage,
+    Change,
+    CreateBlob,
+    CreateNetwork,
+    DeclareService,
+    Plan,
+    RelabelBlob,
+    Remove,
+    Repeat,
+    Revive,
+)
+from swarm_client.deploy.data.project_folders import shown
+from swarm_client.deploy.desired import COMPOSE_LABEL, Json
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
+
+_REPEATS = {
+    None: "",
+    Repeat.PAUSED: " (try again)",
+    Repeat.FAILED: " (try again)",
+    Repeat.STOPPED: " (start again)",
+    Repeat.NEW_DATA: " (run again, because the data has been replaced)",
+}
+_NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints")
+_WEB_PORTS = {**dict.fromkeys((80, 3000, 5000, 8000, 8080), "http://"), 443: "https://", 8443: "https://"}
+_MOST_PORTS = 20
+_MOST_FILES = 10
+_URL_NOTES = {"pending": " (not ready yet; see swarm route ls)", "failing": " (DOES NOT WORK; see the warning)"}
+
+
+def origin_lines(origin: Json) -> list[str]:
+    """Say which files the plan has read, and which commit they are."""
+    lines = [f"  files: {', '.join(origin['Files'])}"]
+    if origin["Commit"]:
+        uncommitted = origin["Uncommitted"]
+        names = ", ".join(uncommitted[:_MOST_FILES]) + (", …" if len(uncommitted) > _MOST_FILES else "")
+        lines.append(f"  commit: {origin['Commit']}" + (f" (not as committed: {names})" if names else ""))
+    return lines
+
+
+def plan_lines(plan: Plan) -> list[str]:
+    """Return one line for each object, and below a service its changes. Values of variables are never shown."""
+    lines = [f"+ volume {it['volume']} keeps {shown(it['path'])}" for it in plan.new_data]
+    lines += [line for change in plan.changes for line in _lines(change)]
+    return [*(lines or ["  no changes"]), *(f"  {note}" for note in plan.notes)]
+
+
+def _lines(change: Change) -> Iterator[str]:
+    match change:
+        case BuildImage():
+            image = f"image {', '.join(change.tags)} ({'send' if change.is_taken else 'build'})"
+            yield f"+ files of {shown(change.folder)}" if change.folder else f"+ {image}"
+        case CreateNetwork():
+            yield f"+ network {change.name}"
+        case CreateBlob():
+            yield f"+ {change.kind} {change.name}"
+        case Revive():
+            yield f"+ {change.kind} {change.name} (from the history)"
+        case RelabelBlob():
+            yield f"~ {change.kind} {change.name}"
+        case BackUp():
+            yield f"+ backup of {', '.join(change.volumes)} (before {', '.join(change.before)})"
+        case Remove():
+            yield f"- {change.kind} {change.name}"
+        case DeclareService(current=None, after=new):
+            yield f"+ service {change.name}" + ("" if new["mode"] == "replicated" else f" ({new['mode']})")
+            yield from (f"+     {key}: {_shown(new[key])}" for key in _NEW_SERVICE if new.get(key))
+            labels = filter(_is_of_interest, new["labels"])
+            yield from (f"+     {name}: {new['labels'][name]}" for name in labels)
+        case DeclareService():
+            yield f"~ service {change.name}{_REPEATS[change.repeat]}"
+            for key, value in change.after.items():
+                yield from _changes(key, change.before.get(key), value)
+
+
+def _is_of_interest(name: str) -> bool:
+    label = TABLE.find(name, Place.SERVICE)
+    return label is not None and not label.is_internal and name != COMPOSE_LABEL
+
+
+def folder_lines(kept: list[Json]) -> list[str]:
+    """Say which folders begin to last, and how to undo that."""
+    lines = [f"+ volume {it['volume']} keeps {it['folder']} of service {it['service']}" for it in kept if it["new"]]
+    advice = (
+        "  Such a service stays with its data, and stops during an update. If the data need not last, label the "
+        "service swarm.volumes.scratch=all."
+    )
+    return [*lines, advice] if lines else []
+
+
+def unread_lines(services: Iterable[str]) -> list[str]:
+    """Say what a dry run cannot know."""
+    names = ", ".join(services)
+    line = f"  No host has the image of {names} yet. A folder that it declares as a VOLUME will be kept."
+    return [line] if names else []
+
+
+def changed_variables(old: list[str] | None, new: list[str] | None) -> dict[str, str]:
+    """The names that differ between two lists of NAME=VALUE, each with its sign."""
+    was, now = (dict(entry.partition("=")[::2] for entry in side or []) for side in (old, new))
+    names = (name for name in sorted({*was, *now}) if was.get(name) != now.get(name))
+    return {name: "+" if name not in was else "-" if name not in now else "~" for name in names}
+
+
+def _changes(key: str, old: Any, new: Any) -> Iterator[str]:
+    if key == "env":
+        yield from (f"{sign}     env: {name}" for name, sign in changed_variables(old, new).items())
+        return
+    if key == "mounts" and old == new:  # they differ in what the short form leaves out
+        yield "~     mounts: their files or options"
+        return
+    if isinstance(new, dict) and key.endswith(("labels", "sysctls", "options")):
+        old, new = ([f"{name}={value}" for name, value in (side or {}).items()] for side in (old, new))
+    if isinstance(new, list) and key not in ("command", "args", "healthcheck.test") and old != new:
+        yield from (f"-     {key}: {_shown(item)}" for item in old or [] if item not in new)
+        yield from (f"+     {key}: {_shown(item)}" for item in new if item not in (old or []))
+        return
+    yield from (
+        f"{sign}     {key}: {_shown(side)}" for sign, side in (("-", old), ("+", new)) if side not in (None, "")
+    )
+
+
+def _shown(value: Any) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(_shown, value))
+    return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value) if isinstance(value, str) else json.dumps(value)
+
+
+def address_lines(addresses: list[Json], urls: list[Json], stack: str) -> list[str]:
+    """Return one line for each URL and each published port."""
+    rows = [(entry["service"], entry["url"] + _URL_NOTES.get(entry["state"], "")) for entry in urls]
+    rows += [(entry["service"], _address(entry)) for entry in addresses[:_MOST_PORTS]]
+    rows = [(service.removeprefix(f"{stack}_"), text) for service, text in rows]
+    width = max((len(name) for name, _text in rows), default=0)
+    more = [f"  and {len(addresses) - _MOST_PORTS} more ports"] if len(addresses) > _MOST_PORTS else []
+    return [*(f"  {name:{width}}  {text}" for name, text in rows), *more] or ["  it publishes no ports"]
+
+
+def _address(entry: Json) -> str:
+    first, *others = entry["hosts"] or ["?"]
+    is_tcp = entry["protocol"] == "tcp"
+    scheme = _WEB_PORTS.get(443 if entry["port"] == 443 else entry["target"], "")
+    address = f"{scheme if is_tcp else ''}{first}:{entry['port']}"
+    note = " (only from the hosts themselves)" if first.startswith("127.") else " (and on every other host)"
+    note = note if others or first.startswith("127.") else ""
+    return f"{address}{'' if is_tcp else '/' + entry['protocol']}{note}"

@@ -1,0 +1,107 @@
+"""`swarm ps`: the tasks of a project."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+
+from swarm_cli.arguments import Commands, add_format, add_services, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.deploy.desired import Json
+from swarm_client.deploy.traffic.public_ports import limited_to
+from swarm_client.resources.patch import read
+
+from .stack import Stack, age
+
+_STATES = {"running": ("running",), "exited": ("complete", "failed", "shutdown", "rejected", "orphaned")}
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "ps", ps, "list the project's tasks on all hosts")
+    add_services(parser)
+    parser.add_argument("-a", "--all", dest="replaced", action="store_true", help="also tasks that were replaced")
+    parser.add_argument("-q", "--quiet", action="store_true", help="print only the ids")
+    parser.add_argument("--services", dest="only_services", action="store_true", help="print only the services")
+    parser.add_argument("--status", choices=_STATES, help="only tasks in this state")
+    add_format(parser)
+
+
+def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """List the project's tasks. A replica that does not run stays in the list, with its last error."""
+    stack = Stack(session)
+    services = stack.services(options.services, runs=True)
+    tasks = stack.tasks(services)
+    rows = [row for service in services for row in _rows(stack, service, tasks, options.replaced)]
+    rows = [row for row in rows if not options.status or row["State"] in _STATES[options.status]]
+    if options.quiet or options.only_services:
+        for word in filter(None, dict.fromkeys(row["ID" if options.quiet else "Service"] for row in rows)):
+            output.line(word)
+    elif options.form == "json":
+        output.json(rows)
+    else:
+        output.table(("NAME", "IMAGE", "HOST", "STATE", "SINCE", "PORTS", "ERROR"), map(_cells, rows))
+        for line in stack.stopped(services):
+            output.aside(line)
+
+
+def _cells(row: Json) -> tuple[str, ...]:
+    image, ports = row["Image"].partition("@")[0], ", ".join(row["Bindings"])
+    return row["Name"], image, row["Host"], row["State"], age(row["Since"]), ports, row["Error"]
+
+
+def _rows(stack: Stack, service: Json, tasks: list[Json], replaced: bool) -> Iterator[Json]:
+    own = [it for it in tasks if it["ServiceID"] == service["ID"]]
+    slots: dict[str, list[Json]] = {}
+    for task in sorted(own, key=lambda it: it.get("Slot", 0)):
+        slots.setdefault(stack.label(service, task), []).append(task)
+    for name, history in slots.items():
+        error = next(filter(None, (it["Status"].get("Err") for it in history[:-3:-1])), "")
+        for task in reversed(history):
+            row = _row(stack, service, name, task)
+            if task is history[-1] and row["State"] not in ("running", "complete"):
+                row["Error"] = row["Error"] or error
+            if replaced or task is history[-1] or row["State"] in ("running", "stopping"):
+                yield row
+    if not own:
+        status = {"State": "no tasks", "Timestamp": service["UpdatedAt"]}
+        yield _row(
+            stack, service, stack.short(service), {"ID": "", "Spec": service["Spec"]["TaskTemplate"], "Status": status}
+        )
+
+
+def _row(stack: Stack, service: Json, name: str, task: Json) -> Json:
+    status, state = task["Status"], task["Status"]["State"]
+    if state == "running" and read(stack.nodes.get(task["NodeID"]), "Status.State") in (None, "down"):
+        state = "host down"
+    elif state == "running" and task["DesiredState"] in ("shutdown", "remove"):
+        state = "stopping"
+    ports = [it for it in read(service, "Endpoint.Ports") or [] if it.get("PublishMode") != "host"]
+    ports += read(status, "PortStatus.Ports") or []
+    return {
+        "ID": task["ID"],
+        "Name": name,
+        "Service": stack.short(service),
+        "Image": read(task, "Spec.ContainerSpec.Image") or "",
+        "Host": stack.host(task),
+        "State": state,
+        "Since": status.get("Timestamp") or task["CreatedAt"],
+        "Ports": [_mapping(port) for port in ports],
+        "Bindings": [binding for port in ports for binding in _bindings(service, port)],
+        "ExitCode": read(status, "ContainerStatus.ExitCode") if state in _STATES["exited"] else None,
+        "Error": status.get("Err", ""),
+    }
+
+
+def _mapping(port: Json) -> str:
+    return f"{port.get('PublishedPort', '')}->{port['TargetPort']}/{port['Protocol']}"
+
+
+def _bindings(service: Json, port: Json) -> list[str]:
+    """The port after each address to which it is limited, or alone."""
+    spec, mapping = service["Spec"], _mapping(port)
+    if port.get("PublishMode") == "host":
+        return [mapping]
+    declared = {it.get("PublishedPort") for it in read(spec, "EndpointSpec.Ports") or []}
+    as_declared = port if port.get("PublishedPort") in declared else {**port, "PublishedPort": 0}
+    return [f"{address.strip()}:{mapping}" for address in limited_to(spec, as_declared)] or [mapping]

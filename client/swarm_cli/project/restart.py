@@ -1,0 +1,43 @@
+"""`swarm restart`: new tasks with the deployed settings."""
+
+from __future__ import annotations
+
+from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.deployed import plan_restart
+
+from .changing import Changing
+from .stack import Stack
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "restart", restart, "replace the tasks of the project's services")
+    add_services(parser)
+    add_timeout(parser)
+    add_drop_writes(parser)
+    parser.add_argument("--no-deps", action="store_true", help="the default")
+    parser.set_defaults(interrupted="Restarts that have begun go on.")
+
+
+def restart(session: Session, output: Output, services: list[str], drop_writes: bool) -> None:
+    """Replace tasks as an update does, and wait for the new ones. A job runs again only if you name it.
+
+    It does not read changed files; `swarm deploy` does.
+    """
+    stack = Stack(session)
+    changing = Changing(session, stack)
+    names = [it["Spec"]["Name"] for it in stack.services(services)]
+    plan = plan_restart(changing.state, names if services else [])
+    if not plan.changes:
+        raise ClientError(f"{stack} has only jobs; name those that should run again")
+    chosen = [changing.state.services[change.name] for change in plan.services.values()]
+    stopped = stack.stopped(chosen)
+    if stopped and (services or all(stack.stopped([it]) for it in chosen)):
+        raise ClientError(f"a restart starts nothing, and {stopped[0]}")
+    output.warn(stopped)
+    if refusals := changing.check_writes(plan, drop_writes):
+        raise ClientError("\n".join([*refusals, "nothing was changed"]))
+    output.heading(f"Restarting {', '.join(plan.needs)} of {stack}")
+    changing.apply(plan)

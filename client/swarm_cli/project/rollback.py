@@ -1,0 +1,120 @@
+"""`swarm rollback`: restores an earlier deployment from what the cluster keeps."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+
+from swarm_cli.arguments import Commands, add_drop_writes, add_timeout, add_verb, positive
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.changes import Plan
+from swarm_client.deploy.checking import refusals_of
+from swarm_client.deploy.checks.variables import review_rollback
+from swarm_client.deploy.data import folder_reading, merges, new_volumes
+from swarm_client.deploy.data.backup_plans import way_back
+from swarm_client.deploy.desired import Json
+from swarm_client.deploy.image.images import is_available
+from swarm_client.deploy.image.spares import await_spares
+from swarm_client.deploy.rollback import choose, plan_rollback
+from swarm_client.deploy.run import settled_urls
+from swarm_client.deploy.state import folder_images
+from swarm_client.resources.patch import labels_of, read
+from swarm_client.resources.registry_logins import registry_of
+from swarm_client.resources.routes import HOST_LABEL
+from swarm_client.resources.service import IMAGE, Services
+from swarm_client.resources.stack_variables import read_variables
+
+from .changing import Changing
+from .history import time_of
+from .kept import as_deployed
+from .plan_text import address_lines, plan_lines
+from .result import Report, add_json, reported
+from .stack import Stack
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "rollback", rollback, "restore an earlier deployment")
+    parser.add_argument("number", metavar="N", nargs="?", type=positive, help="its number in `swarm history`")
+    add = partial(parser.add_argument, action="store_true")
+    add("-y", "--yes", help="do not ask")
+    add("--dry-run", help="print the plan and change nothing")
+    add("--no-registry-auth", help="do not give your Docker logins to services that come back")
+    add_drop_writes(parser)
+    add_timeout(parser)
+    add_json(parser)
+    parser.set_defaults(interrupted="Updates that have begun go on; run `swarm rollback N` with the same N to finish.")
+
+
+def rollback(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Restore a deployment's images, settings, configs and secrets. It builds nothing, runs no job and changes no data.
+
+    Without N, it undoes the last deployment, whether that has succeeded or failed.
+    """
+    with reported(options, output) as report:
+        _roll_back(session, options, output, report)
+
+
+def _roll_back(session: Session, options: argparse.Namespace, output: Output, report: Report) -> None:
+    stack = Stack(session)
+    report.stack = stack.name
+    stack.require_level("rollback")
+    changing = Changing(session, stack, lock=not options.dry_run)
+    entry = choose(changing.state, options.number)
+    outcome = report.outcome = changing.outcome
+    report.commit, report.restores = entry["Commit"], entry["Number"]
+    kept = as_deployed(stack.client, changing.state, entry)
+    merged = merges.wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
+    files = folder_reading.volume_files(stack.client, changing.state, merged)
+    plan = outcome.plan = plan_rollback(replace(changing.state, volume_files=files), kept)
+    review_rollback(plan, read_variables(stack.client, stack.name))
+    data_advice = way_back(changing.state.history, entry["Number"], changing.state.volumes, kept)
+    plan.notes += data_advice
+    about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
+    output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
+    output.diff(plan_lines(plan))
+    refusals = (
+        plan.refusals
+        or [f"service {short}: {text}" for short, text in new_volumes.problems(changing.state, plan)]
+        or changing.check_writes(plan, options.drop_writes)
+        or refusals_of(stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
+        or list(_missing_images(changing.services(not options.no_registry_auth), plan))
+    )
+    output.warn(plan.warnings)
+    if refusals:
+        raise ClientError("\n".join([*refusals, "nothing was changed"]))
+    if options.dry_run:
+        output.line("Nothing was changed.")
+        return
+    output.confirm("Roll back?", options.yes or not plan.changes)
+    with changing.recorded("succeeded", Commit=entry["Commit"], Restores=entry["Number"]):
+        changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
+    restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
+    output.warn(folder_reading.shortfalls(stack.client, stack.name, restored))
+    output.warn(await_spares(stack.client, changing.state, options.timeout))
+    if routed := {it["Spec"]["Name"] for it in restored if HOST_LABEL in labels_of(it)}:
+        outcome.urls = settled_urls(stack.client, routed)
+    output.warn(f"{it['url']}: {text}" for it in outcome.urls for text in it["problems"])
+    output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
+    output.diff(address_lines(outcome.addresses, outcome.urls, stack.name))
+    output.diff(f"  {line}" for line in data_advice)
+
+
+def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
+    """A service that stops first would stay down."""
+
+    def images(spec: Json | None) -> set[str]:
+        return {read(spec, IMAGE), *folder_images(spec)}
+
+    needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
+    for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
+        yield f"no host has {image}, and no registry gives it; log in to its registry, or deploy that commit again"
+
+
+def _needs_logins(plan: Plan) -> bool:
+    """Otherwise the services keep their credentials, which are known to work."""
+    pairs = [(read(it.current, f"Spec.{IMAGE}"), read(it.spec, IMAGE)) for it in plan.services.values()]
+    return any(not now or registry_of(now) != registry_of(then) for now, then in pairs)

@@ -1,0 +1,141 @@
+"""`swarm run`: a command in a new task, which the cluster makes from a deployed service."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import shlex
+import threading
+import time
+from dataclasses import dataclass
+from functools import partial
+
+from swarm_cli.arguments import Commands, add_verb, positive
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import Client, ClientError
+from swarm_client.deploy.desired import Json
+from swarm_client.resources.patch import read
+
+from . import attach
+from .stack import Stack
+from .streams import open_stream
+
+RUNS = "/swarm-agent/v1/runs"
+RENEWAL, POLL = 10.0, 0.1  # seconds
+_ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned")
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "run", run, "run a command in a new task of a service")
+    add = parser.add_argument
+    add("--entrypoint", type=shlex.split, metavar="COMMAND", help="instead of the service's")
+    add("--share-volumes", action="store_true", help="write to managed volumes beside the service's task")
+    add("--rm", "--no-deps", action="store_true", help="the default")
+    add("-p", "--publish", type=_no_ports, help=argparse.SUPPRESS)
+    add("--timeout", type=positive, default=300, metavar="SECONDS", help="wait this long for its start (default: 300)")
+    attach.add_arguments(parser)
+
+
+def _no_ports(_text: str) -> None:
+    raise argparse.ArgumentTypeError("a run publishes no ports; for a project's name, put -p before `run`")
+
+
+def run(session: Session, options: argparse.Namespace, output: Output) -> int:
+    """Run a command with the deployed image, variables, secrets, networks and volumes of a service.
+
+    The task gets no traffic, and is removed afterwards. The exit code is the command's.
+    """
+    request, stack = _request(options), Stack(session)
+    stack.require_level("run")
+    [service], client = stack.services([options.service]), stack.client
+    output.aside(f"In a new task of {stack.short(service)}, {stack}")
+    created = client.post(RUNS, {**request, "Service": service["ID"]})
+    output.warn(f"{text}; use `swarm exec` or --share-volumes to write" for text in created["Warnings"])
+    job, over = _Job(client, created["ID"], options.timeout, output), threading.Event()
+    threading.Thread(target=job.renew_until, args=(over,), daemon=True).start()
+    session.callback(over.set)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(job.remove)
+        task_id = job.reach("ready")["ID"]
+        if not options.detach:
+            return _attend(job, stack.manager.socket, task_id, request["TTY"])
+        job.start()
+        cleanup.pop_all()
+    output.line(created["Name"].removeprefix(f"{stack.name}_"))
+    return 0
+
+
+def _request(options: argparse.Namespace) -> Json:
+    return {
+        "Slot": options.index or 1,
+        "Entrypoint": options.entrypoint,
+        "Args": options.command,
+        "Env": attach.variables(options),
+        "User": options.user,
+        "Dir": options.workdir,
+        "TTY": attach.wants_terminal(options),
+        "Stdin": not options.detach,
+        "Detach": options.detach,
+        "ShareVolumes": options.share_volumes,
+    }
+
+
+def _attend(job: _Job, path: str, task_id: str, terminal: bool) -> int:
+    container = f"/containers/{task_id}"
+    with contextlib.closing(attach.Witness(path, task_id)) as witness:
+        stream = open_stream(path, "POST", f"{container}/attach", {}, stream=1, stdin=1, stdout=1, stderr=1)
+        job.start()
+        try:
+            attach.carry(stream, terminal, partial(job.client.post, f"{container}/resize"))
+        except KeyboardInterrupt:
+            with contextlib.suppress(ClientError):
+                job.client.post(f"{container}/kill", signal="INT")
+            raise
+        witness.confirm()
+        task = job.reach("complete")
+        witness.confirm()
+    return int(read(task, "Status.ContainerStatus.ExitCode") or 0)
+
+
+@dataclass
+class _Job:
+    client: Client
+    id: str
+    timeout: int
+    output: Output
+
+    def renew_until(self, over: threading.Event) -> None:
+        while not over.wait(RENEWAL):
+            with contextlib.suppress(ClientError):
+                self.client.post(f"{RUNS}/{self.id}/renew")
+
+    def start(self) -> None:
+        self.client.post(f"{RUNS}/{self.id}/start")
+        self.reach("starting", "running", "complete")
+
+    def reach(self, *states: str) -> Json:
+        """Wait for one of these states, or for the command's own failure. Raises ClientError for any other end."""
+        begun, told = time.monotonic(), ""
+        while True:
+            task: Json = next(iter(self.client.get("/tasks", filters={"service": {self.id: True}})), {})
+            state, error = read(task, "Status.State") or "new", read(task, "Status.Err") or ""
+            if state in states or (state == "failed" and "non-zero exit" in error):
+                return dict(task)
+            if state in _ENDED or task.get("DesiredState") in ("shutdown", "remove"):
+                raise ClientError(
+                    error or "the cluster has stopped the task, because its host or its volume is leaving"
+                )
+            error = error or ("another task uses its volume" if task.get("DesiredState") == state == "ready" else "")
+            if (waited := time.monotonic() - begun) > self.timeout:
+                raise ClientError(f"the task is {state} after {self.timeout} s: {error}".removesuffix(": "))
+            if waited > 2 and error not in ("", told):
+                self.output.aside(told := error)
+            time.sleep(POLL)
+
+    def remove(self) -> None:
+        try:
+            self.client.delete(f"/services/{self.id}")
+        except ClientError as error:
+            if getattr(error, "status", 0) != 404:
+                self.output.warn(["cannot remove the task now; the cluster does so in a minute"])

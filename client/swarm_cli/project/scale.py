@@ -1,0 +1,38 @@
+"""`swarm scale`: other numbers of replicas, until the next deployment."""
+
+from __future__ import annotations
+
+import argparse
+
+from swarm_cli.arguments import Commands, add_drop_writes, add_timeout, add_verb
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+
+from .scaling import Scaling
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "scale", scale, "set the replicas of services")
+    parser.add_argument("counts", metavar="SERVICE=N", nargs="+", type=_count, help="a name in the compose file")
+    add_timeout(parser)
+    add_drop_writes(parser)
+    parser.set_defaults(interrupted="Changes that have begun go on; run the command again to finish.")
+
+
+def _count(text: str) -> tuple[str, int]:
+    name, _sign, number = text.partition("=")
+    if not name or not number.isdecimal():
+        raise argparse.ArgumentTypeError(f"{text!r} is not a service and a number, such as web=3")
+    return name, int(number)
+
+
+def scale(session: Session, counts: list[tuple[str, int]], drop_writes: bool) -> None:
+    """Set the replicas of services, and wait until they run.
+
+    A rollback or their next deployment sets them back. To keep them, write deploy.replicas in the compose file.
+    """
+    scaling = Scaling(session)
+    wanted = {scaling.named([name])[0]: count for name, count in counts}
+    if len(wanted) < len(counts):
+        raise ClientError("a service is named twice; give each one number")
+    scaling.run("Scaling", wanted, drop_writes)

@@ -1,0 +1,114 @@
+"""What `stop`, `start` and `scale` share: they change only replicas, under the stack's lock and outside its history."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import cached_property
+
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.changes import DeclareService, Plan
+from swarm_client.deploy.checking import refusals_of
+from swarm_client.deploy.desired import Json
+from swarm_client.deploy.progress import ENDED
+from swarm_client.deploy.rollout.rolling import POLL
+from swarm_client.deploy.scaling import plan_scale, replicas_of
+from swarm_client.resources.patch import read
+
+from .changing import Changing
+from .kept import as_deployed
+from .plan_text import plan_lines
+from .stack import Stack
+
+
+class Scaling:
+    """The methods raise ClientError."""
+
+    def __init__(self, session: Session) -> None:
+        self._output, self._timeout = session.output, session.options.timeout
+        self.stack = Stack(session)
+        self._changing = Changing(session, self.stack)
+        self.state = self._changing.state
+
+    def named(self, names: list[str]) -> list[str]:
+        """The names as the cluster spells them. The stack must exist, even without names."""
+        found = self.stack.services(names)
+        return [self.stack.short(service) for service in found] if names else []
+
+    @cached_property
+    def deployed(self) -> dict[str, Json]:
+        """The specs of the last kept deployment."""
+        kept = [entry for entry in self.state.history if entry["Kept"]]
+        services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
+        return {self.state.short(name): service["Spec"] for name, service in services.items()}
+
+    def run(self, heading: str, counts: Mapping[str, int], drop_writes: bool = False) -> None:
+        """Give the services these replicas. Wait until the surplus tasks have ended, and the others are ready."""
+        plan = plan_scale(self.state, counts, self.deployed)
+        if any(counts[short] != replicas_of(self.deployed.get(short)) for short in plan.services):
+            plan.notes.append("This lasts until a rollback, or a deployment that includes the service.")
+        self._output.heading(f"{heading} {self.stack}")
+        self._check(plan, drop_writes)
+        self._output.diff(plan_lines(plan))
+        self._output.warn(plan.warnings)
+        self._stop(plan, [short for short in plan.needs if not counts[short]])
+        running = {short: needs for short, needs in plan.needs.items() if counts[short]}
+        changes = [change for short, change in plan.services.items() if short in running]
+        self._changing.apply(replace(plan, changes=list(changes), needs=running))
+        for change in filter(_shrinks, changes):
+            self._await_surplus(change.short, counts[change.short])
+
+    def _stop(self, plan: Plan, due: list[str]) -> None:
+        """`due` is in the order of the starts, so each service ends before what it depends on."""
+        try:
+            while due:
+                short = due.pop()
+                if change := plan.services.get(short):
+                    self._changing.send(change)
+                if self._await_surplus(short, 0):
+                    self._output.line(f"{short} is stopped")
+        except ClientError as error:
+            if left := ", ".join(sorted(short for short in due if short in plan.services)):
+                raise ClientError(f"{error}\nnot stopped: {left}", remedy="run the command again") from None
+            raise
+
+    def _check(self, plan: Plan, drop_writes: bool) -> None:
+        shrinking = [change.current for change in plan.services.values() if change.current and _shrinks(change)]
+        losses = list(self.stack.anonymous_data(shrinking))
+        refusals = (
+            plan.refusals
+            or self._changing.check_writes(plan, drop_writes)
+            or [f"{text}. To go on without it, add --drop-writes." for text in losses if not drop_writes]
+        )
+        if not refusals and any(change.after["replicas"] for change in plan.services.values()):  # a broken one may stop
+            refusals = refusals_of(self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
+        if refusals:
+            raise ClientError("\n".join([*refusals, "nothing was changed"]))
+        plan.warnings += losses
+
+    def _await_surplus(self, short: str, count: int) -> bool:
+        """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""
+        deadline = time.monotonic() + self._timeout
+        while True:
+            tasks = self.stack.tasks([self.state.services[self.state.full(short)]])
+            alive = [task for task in tasks if task["Status"]["State"] not in ENDED]
+            ending = [task for task in alive if not count or task["DesiredState"] == "remove"]
+            if not ending:
+                return True
+            hosts = ", ".join(sorted({self.stack.host(task) or "no host" for task in ending}))
+            down = {it["ID"] for it in self.stack.client.get("/nodes") if read(it, "Status.State") == "down"}
+            if all(task.get("NodeID") in down for task in ending):
+                self._output.warn(
+                    [f"tasks of {short} may still run on {hosts}, which is down; they end when it is back"]
+                )
+                return False
+            if time.monotonic() > deadline:
+                cause = f"tasks of {short} may still run on {hosts} after {self._timeout} s"
+                raise ClientError(cause, remedy="see `swarm ps`")
+            time.sleep(POLL)
+
+
+def _shrinks(change: DeclareService) -> bool:
+    return bool(change.after["replicas"] < change.before["replicas"])

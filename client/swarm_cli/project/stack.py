@@ -1,0 +1,145 @@
+"""Finds a deployed project's services and tasks by the names in its files."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+from functools import cached_property
+
+from swarm_cli.session import Session
+from swarm_client.api import caller
+from swarm_client.api.client import ApiError, ClientError
+from swarm_client.deploy.data.anonymous_volumes import anonymous_folders
+from swarm_client.deploy.desired import RUN_STACK, Json
+from swarm_client.project.origin import place_of
+from swarm_client.resources import repositories
+from swarm_client.resources.history import read_history
+from swarm_client.resources.patch import read
+from swarm_client.resources.volumes import level_of
+
+from .files import find_stack
+
+LEVEL = 4  # with runs and histories
+
+
+class Stack:
+    """The methods raise ClientError."""
+
+    def __init__(self, session: Session) -> None:
+        self.name, folder = find_stack(session.options)
+        self.manager, self.client = session.manager, session.client
+        if self.manager.uses_key:
+            caller.require_stack(self.client, self.name)
+        if folder:
+            self._require_own(folder)
+
+    def _require_own(self, folder: str) -> None:
+        """The files of another project may give the same name."""
+        entries = read_history(self.client, self.name, level_of(self.client))
+        if not repositories.is_known(repositories.remembered(entries)):
+            return
+        if mismatch := repositories.mismatch(self.name, place_of(folder), entries):
+            raise ClientError(f"{mismatch}. If you mean that stack, name it with --project-name.")
+
+    def __str__(self) -> str:
+        return f"stack {self.name} on {self.manager}"
+
+    def short(self, service: Json) -> str:
+        """A service's name in the file."""
+        return str(service["Spec"]["Name"]).removeprefix(f"{self.name}_")
+
+    def listed(self, runs: bool = False) -> list[Json]:
+        """The stack's services now, by name. With `runs`, also the jobs of `swarm run`."""
+        labels = ["com.docker.stack.namespace", *([RUN_STACK] if runs else [])]
+        found = [
+            it
+            for label in labels
+            for it in self.client.get("/services", filters={"label": {f"{label}={self.name}": True}})
+        ]
+        return sorted(found, key=self.short)
+
+    def services(self, names: Sequence[str] = (), runs: bool = False) -> list[Json]:
+        """The named services, or else all. A dot in the file is a dash in the cluster."""
+        found = {self.short(it): it for it in self.listed(runs)}
+        if not found:
+            caller.require_stack(self.client, self.name)
+            raise ClientError(f"there is no {self}; `swarm ls` lists the stacks, and `swarm deploy` creates one")
+        for name in (it for it in names if it.replace(".", "-") not in found):
+            raise ClientError(f"{self} has no service {name}; it has {', '.join(found)}")
+        return [found[name.replace(".", "-")] for name in dict.fromkeys(names or found)]
+
+    def tasks(self, services: Iterable[Json]) -> list[Json]:
+        """Their tasks, with the ended ones, oldest first."""
+        ids = {it["ID"]: True for it in services}
+        return sorted(
+            self.client.get("/tasks", filters={"service": ids}) if ids else [], key=lambda it: moment(it["CreatedAt"])
+        )
+
+    def running_task(self, service: Json, slot: int | None = None, node_id: str | None = None) -> Json:
+        """The newest task of the first fitting slot. One that is not healthy yet counts, because that is when people
+        look inside."""
+        tasks = [
+            it
+            for it in self.tasks([service])
+            if it["Status"]["State"] in ("running", "starting") and it["DesiredState"] in ("running", "complete")
+            if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))
+        ]
+        replicas = read(service, "Spec.Mode.Replicated.Replicas")
+        if not tasks and (stopped := self.stopped([service])):
+            raise ClientError(stopped[0])
+        if not tasks and slot and replicas and slot > replicas:
+            raise ClientError(f"{self.short(service)} has no replica {slot}; it has {replicas}")
+        if not tasks:
+            name = self.short(service) + (f".{slot}" if slot else "")
+            raise ClientError(f"{name} has no running task; see `swarm ps`, or start a command with `swarm run`")
+        return min(reversed(tasks), key=lambda it: (it["Status"]["State"] != "running", it.get("Slot", 0)))
+
+    def stopped(self, services: Iterable[Json]) -> list[str]:
+        """A line about those that have 0 replicas, if there are any."""
+        names = [self.short(it) for it in services if read(it, "Spec.Mode.Replicated.Replicas") == 0]
+        fact = f"{', '.join(names)} {'are' if names[1:] else 'is'} stopped"
+        return [f"{fact}; use `swarm start {' '.join(names)}`"] if names else []
+
+    def anonymous_data(self, services: list[Json]) -> Iterator[str]:
+        """Says what would go with these services' tasks. `swarm deploy` avoids most anonymous volumes, but
+        `docker stack deploy` does not."""
+        running = {it["ServiceID"]: it for it in self.tasks(services) if it["Status"]["State"] == "running"}
+        for service in (it for it in services if it["ID"] in running):
+            with contextlib.suppress(ApiError):  # its host is down
+                for folder in anonymous_folders(self.client, service, running[service["ID"]]):
+                    yield f"{folder} of {self.short(service)} is in no named volume, and would be lost"
+
+    @cached_property
+    def nodes(self) -> dict[str, Json]:
+        """By id."""
+        return {it["ID"]: it for it in self.client.get("/nodes")}
+
+    def host(self, task: Json) -> str:
+        """The name of a task's host; "" if it has none."""
+        return str(read(self.nodes.get(task.get("NodeID", "")), "Description.Hostname") or task.get("NodeID", "")[:12])
+
+    def label(self, service: Json, task: Json) -> str:
+        """A replica's name, as in web.2. That of a global service has its host."""
+        is_global = any(mode.startswith("Global") for mode in service["Spec"]["Mode"])
+        return ".".join(
+            map(str, filter(None, [self.short(service), self.host(task) if is_global else task.get("Slot")]))
+        )
+
+    def require_level(self, verb: str) -> None:
+        """Refuse a cluster of an older release."""
+        if level_of(self.client) < LEVEL:
+            raise ClientError(f"`swarm {verb}` needs release 0.6 on all hosts of {self.manager}; run `swarm upgrade`")
+
+
+def moment(text: str) -> datetime:
+    """A time of the API."""
+    return datetime.fromisoformat(text)
+
+
+def age(text: str) -> str:
+    """How long ago that was."""
+    seconds = max(0, int(time.time() - moment(text).timestamp()))
+    unit, length = next((it for it in (("d", 86400), ("h", 3600), ("min", 60)) if seconds >= 2 * it[1]), ("s", 1))
+    return f"{seconds // length} {unit}"

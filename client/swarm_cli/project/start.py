@@ -1,0 +1,39 @@
+"""`swarm start`: undoes `swarm stop`."""
+
+from __future__ import annotations
+
+from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.scaling import counts_to_start
+
+from .scaling import Scaling
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "start", start, "start the project's stopped services")
+    add_services(parser)
+    add_timeout(parser)
+    parser.set_defaults(interrupted="Run the command again to start the rest.")
+
+
+def start(session: Session, output: Output, services: list[str]) -> None:
+    """Give stopped services, and those that they depend on, the replicas of the last deployment. Wait until they run.
+
+    It does not read changed files; `swarm deploy` does.
+    """
+    scaling = Scaling(session)
+    named = scaling.named(services)
+    counts = counts_to_start(scaling.state, named, scaling.deployed)
+    for short in (it for it in named if it not in counts):
+        raise ClientError(f"{short} is global or a job, so it is never stopped; `swarm restart {short}` runs it anew")
+    unknown = sorted(short for short, count in counts.items() if not count)
+    advice = [
+        f"the last deployment has no replicas of {short}; if the project still has it, use `swarm scale {short}=1`"
+        for short in unknown
+    ]
+    if unknown and (named or not scaling.deployed):
+        raise ClientError("\n".join([*advice, "nothing was changed"]))
+    scaling.run("Starting", {short: count for short, count in counts.items() if count})
+    output.diff(advice)

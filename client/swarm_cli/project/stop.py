@@ -1,0 +1,43 @@
+"""`swarm stop`: ends the tasks of a project, and keeps its services."""
+
+from __future__ import annotations
+
+from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+from swarm_client.api.client import ClientError
+from swarm_client.deploy.desired import RUN_STACK
+from swarm_client.deploy.scaling import active, replicas_of
+from swarm_client.resources.patch import labels_of
+
+from .scaling import Scaling
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "stop", stop, "end the tasks of the project's services")
+    add_services(parser)
+    add_timeout(parser)
+    add_drop_writes(parser)
+    parser.set_defaults(interrupted="Run the command again to stop the rest.")
+
+
+def stop(session: Session, output: Output, services: list[str], drop_writes: bool) -> None:
+    """Scale services to 0, each before what it depends on, and wait until their tasks have ended.
+
+    Volumes stay, but the containers do not. `swarm start` or the next deployment starts new ones.
+    """
+    scaling = Scaling(session)
+    state = scaling.state
+    named, running = scaling.named(services), active(state)
+    chosen = [short for short in named or running if short in running]
+    for short in (it for it in named if it not in running):  # with 0 replicas, the next deployment would run it again
+        output.line(f"{short} has ended, and stays as it is")
+    unable = [short for short in chosen if replicas_of(state.spec(short)) is None]
+    if unable and not services and (able := [short for short in chosen if short not in unable]):
+        raise ClientError(
+            f"global services and jobs cannot be stopped, so nothing was changed. To let {', '.join(unable)} run on, "
+            f"use `swarm stop {' '.join(able)}`. Or first use `swarm down {' '.join(unable)}`."
+        )
+    scaling.run("Stopping", dict.fromkeys(chosen, 0), drop_writes)
+    runs = [scaling.stack.short(it) for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
+    output.warn(f"{name}, a command of `swarm run`, goes on; `swarm down {name}` ends it" for name in runs)

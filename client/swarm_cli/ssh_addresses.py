@@ -1,0 +1,25 @@
+"""Finds the addresses at which this machine reaches the managers. Those in the cluster are often private ones."""
+
+from __future__ import annotations
+
+import contextlib
+
+from swarm_client.api.client import ClientError
+from swarm_client.transport.manager import Manager, connect
+from swarm_client.transport.silence import Silence, address_of
+from swarm_client.transport.target import Target
+
+
+def by_node(manager: Manager) -> dict[str, tuple[str, int]]:
+    """The host and the port for each node's id. Only a login tells which node is at an address. A manager is missing
+    if the login fails, or goes through a proxy that others may not have."""
+    found: dict[str, tuple[str, int]] = {}
+    endpoints = [it for it in manager.target.endpoints if it.url.startswith("ssh://")]
+    with contextlib.closing(Silence([it for it in endpoints if it != manager.endpoint])) as silence:
+        for endpoint in endpoints:
+            if silence.of(endpoint) or (address := address_of(endpoint)) is None:
+                continue
+            login = contextlib.nullcontext(manager) if endpoint == manager.endpoint else connect(Target((endpoint,)))
+            with contextlib.suppress(ClientError), login as reached:
+                found[reached.client.get("/info")["Swarm"]["NodeID"]] = address
+    return found

@@ -1,0 +1,54 @@
+"""`swarm ls`: the stacks of the cluster."""
+
+from __future__ import annotations
+
+from swarm_client.api.client import Client
+from swarm_client.deploy.desired import Json
+from swarm_client.deploy.scaling import replicas_of
+from swarm_client.resources.patch import labels_of, read
+from swarm_client.resources.stack import NAMESPACE
+
+from .arguments import Commands, add_format, add_verb
+from .cluster.task_counts import running_counts
+from .output import Output
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "ls", ls, "list the cluster's stacks")
+    parser.add_argument("-a", "--all", action="store_true", help="the default")
+    parser.add_argument("-q", "--quiet", action="store_true", help="print only the names")
+    add_format(parser)
+
+
+def ls(client: Client, output: Output, quiet: bool, form: str) -> None:
+    """List the stacks that have services, with their running and their wanted tasks. `swarm ps -p NAME` shows one."""
+    stacks: dict[str, list[Json]] = {}
+    services = client.get("/services", status=True)
+    running = running_counts(services, client.get("/nodes"), lambda filters: client.get("/tasks", filters=filters))
+    for service, count in zip(services, running, strict=True):
+        if name := labels_of(service).get(NAMESPACE):
+            stacks.setdefault(name, []).append({**service, "Running": count})
+    rows = [_row(name, stacks[name]) for name in sorted(stacks)]
+    if quiet:
+        for row in rows:
+            output.line(row["Name"])
+    elif form == "json":
+        output.json(rows)
+    else:
+        output.table(("NAME", "SERVICES", "TASKS", "STOPPED"), map(_cells, rows))
+
+
+def _row(name: str, services: list[Json]) -> Json:
+    specs = [service["Spec"] for service in services]
+    lasting = [service for service in services if "JobStatus" not in service]
+    return {
+        "Name": name,
+        "Services": len(services),
+        "Running": sum(service["Running"] for service in lasting),
+        "Desired": sum(read(service, "ServiceStatus.DesiredTasks") or 0 for service in lasting),
+        "Stopped": sorted(spec["Name"].removeprefix(f"{name}_") for spec in specs if replicas_of(spec) == 0),
+    }
+
+
+def _cells(row: Json) -> tuple[object, ...]:
+    return row["Name"], row["Services"], f"{row['Running']}/{row['Desired']}", ", ".join(row["Stopped"])

@@ -1,0 +1,76 @@
+"""Entry point of `swarmctl`."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import re
+import sys
+from pathlib import Path
+
+from rich.console import Console
+
+from swarm_agent import __version__
+
+from .cluster import (
+    access,
+    cluster,
+    encryption,
+    image,
+    limits,
+    network,
+    notify,
+    offsite,
+    route,
+    secret,
+    state,
+    state_file,
+    top,
+    ui,
+    volume,
+)
+from .cluster.client import Agent, CommandError, console_for
+from .verbs import Commands, Parser, verbs_of
+
+DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
+OWN_NAME = "Where advice or an example says `swarm`, type `swarmctl` on a host."
+
+
+def build_parser() -> argparse.ArgumentParser:
+    """The command line: `swarmctl [--socket PATH] VERB …`."""
+    parser = Parser(prog="swarmctl", description=f"Inspect and manage the cluster from this host.\n{OWN_NAME}")
+    parser.add_argument("--socket", type=Path, default=DEFAULT_SOCKET, help="the agent's socket (default: %(default)s)")
+    parser.add_argument("--version", action="version", version=f"swarmctl {__version__}")
+    add_commands(parser.add_subparsers(required=True, metavar="COMMAND"))
+    return parser
+
+
+def add_commands(commands: Commands) -> None:
+    """Add all verbs. The command `swarm` adds them too, so they must also run on macOS."""
+    for module in (
+        cluster, limits, top, image, route, state_file, state, offsite, network, encryption, volume, notify, ui,
+        access, secret,
+    ):  # fmt: skip
+        module.add_commands(commands)
+
+
+def execute(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
+    """Call the command's function with the values that it names as parameters. Raises CommandError."""
+    values = {**vars(arguments), "agent": agent, "console": console}
+    arguments.run(**{name: values[name] for name in inspect.signature(arguments.run).parameters})
+
+
+def main(argv: list[str] | None = None) -> None:
+    """Run one command; on failure, print the error to stderr and exit with code 1."""
+    parser = build_parser()
+    arguments = parser.parse_args(argv)
+    try:
+        execute(Agent(arguments.socket), arguments, console_for(sys.stdout))
+    except CommandError as error:
+        advised = re.findall(r"(?<!docker )\bswarm (\w+)", str(error))
+        hint = f"\n{OWN_NAME}" if verbs_of(parser).keys() & advised else ""
+        sys.exit(f"swarmctl: {error}{hint}")
+
+
+if __name__ == "__main__":
+    main()

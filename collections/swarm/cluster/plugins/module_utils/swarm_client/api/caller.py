@@ -1,0 +1,45 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Asks the cluster which access key a client uses. Each function costs a request."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .client import ApiError, Client, ClientError
+
+PATH = "/swarm-agent/v1/caller"
+LEVEL = 5  # the first with access keys
+
+
+class OtherStack(ClientError):
+    """The key's grant lacks the stack."""
+
+
+def has_lost_access(error: ClientError) -> bool:
+    """Whether the key was removed, has expired or has lost the stack. Another try would not help."""
+    return isinstance(error, OtherStack) or (isinstance(error, ApiError) and error.status == 401)
+
+
+def key_of(client: Client) -> dict[str, Any]:
+    """The key's Name, Role, Stacks and Allow. It is empty for an administrator. Raises ClientError."""
+    try:
+        return dict(client.get(PATH))
+    except ApiError as error:
+        if error.status != 404:  # an older agent has no keys
+            raise
+        return {}
+
+
+def require_administrator(client: Client, what: str, remedy: str = "") -> None:
+    """Raises ClientError."""
+    if key := key_of(client):
+        cause = f"{what} is for administrators only; the access key {key['Name']} has the role {key['Role']}"
+        raise ClientError(cause, remedy=remedy)
+
+
+def require_stack(client: Client, stack: str) -> None:
+    """To a key, another stack looks as if it did not exist. Raises ClientError."""
+    if (key := key_of(client)) and stack not in key["Stacks"]:
+        raise OtherStack(f"the access key {key['Name']} is for stack {', '.join(key['Stacks'])}, not for {stack}")

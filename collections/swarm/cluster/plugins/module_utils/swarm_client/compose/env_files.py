@@ -1,0 +1,107 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Reads the env files of services, and lets stored variables stand in for them.
+
+A stored variable belongs to the files that it was imported from. The others were set by hand, or came from a pipe or
+from a file that no service names. They belong to `.env`. If no service names that, one other file may take them.
+Those of /dev/null belong to no file.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import ChainMap
+from collections.abc import Mapping
+
+from .nodes import ComposeError, Findings, Node
+from .request import DOT_ENV, SHELL, Request
+from .variables import env_file, raw_env_file, references_in
+
+
+class EnvFiles:
+    """The env files of all services, also of inactive ones."""
+
+    def __init__(self, services: Node, request: Request, findings: Findings) -> None:
+        self._request, self._findings = request, findings
+        entries = [it for _name, service in services.items() for it in service["env_file"] if it["path"]]
+        self._members = self._shared_out(entries) if request.stored else {}
+        self._interpolated = references_in(request.compose_text()) if request.stored else set()
+        self.handed: set[str] = set()
+        """The stored variables that a service has got."""
+        self.notes: list[str] = []
+        self.replaced: dict[str, list[str]] = {}
+        """By service: a message for each missing file whose variables have been imported."""
+
+    def _name(self, entry: Node) -> str:
+        return os.path.relpath(entry.get("path"), self._request.folder)
+
+    def _shared_out(self, entries: list[Node]) -> dict[str, list[str]]:
+        stored = self._request.stored
+        found = {file: [name for name in stored if file in stored[name].files] for file in map(self._name, entries)}
+        required = [it for it in entries if it.get("required", True)]
+        missing = {self._name(it) for it in required if self._request.lacks(it.get("path"))}
+        takers = [DOT_ENV] if DOT_ENV in found else [file for file in found if found[file] or file in missing]
+        if len(takers) == 1:
+            [file] = takers
+            takes_other_files = file == DOT_ENV or not found[file]
+            homeless = [name for name, it in stored.items() if {DOT_ENV, os.devnull, *found}.isdisjoint(it.files)]
+            found[file] += [name for name in homeless if takes_other_files or not stored[name].files]
+        return found
+
+    def read(self, name: str, service: Node, variables: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
+        """The variables of a service's files, and a message for each file that may lack some. Raises ComposeError."""
+        found: dict[str, str] = {}
+        blanks = []
+        for entry in service["env_file"]:
+            if not entry["path"]:
+                raise entry.error("the entry needs a path")
+            file, members = self._request.shown(entry.get("path")), self._members.get(self._name(entry), [])
+            data = self._content(entry, members)
+            if not members and not (data or b"").strip():
+                blanks.append(entry.says(f"{file} is {'missing' if data is None else 'empty'}"))
+            elif data is None and any(self._request.stored[it].files for it in members):
+                self.replaced.setdefault(name, []).append(entry.says(f"{file} is missing"))
+            elif data is None:
+                blanks.append(entry.says(f"{file} is missing and has never been imported"))
+            if self._request.stack_file or entry["format"]:
+                own = raw_env_file(data or b"", file, variables)
+            else:
+                own = env_file(data or b"", file, ChainMap(dict(variables), found), self._findings)
+            found.update(self._with_stored(name, entry, own, members))
+        return found, blanks
+
+    def _content(self, entry: Node, members: list[str]) -> bytes | None:
+        is_missing = self._request.lacks(entry.get("path"))
+        try:
+            return self._request.content(entry["path"])
+        except ComposeError as error:
+            if not entry.get("required", True) or (is_missing and members):
+                return None
+            if not is_missing:
+                raise
+            command = f"swarm env import FILE --for {self._name(entry)}"
+            raise ComposeError(f"{error}. The cluster can stand in for it after `{command}`.") from None
+
+    def _with_stored(self, service: str, entry: Node, own: dict[str, str], members: list[str]) -> dict[str, str]:
+        request, file = self._request, self._name(entry)
+        known = [name for name in own if name in request.stored]
+        taken = {name: self._value(name, file) for name in (*members, *(known if file == DOT_ENV else ()))}
+        self.handed.update(taken)
+        if added := sorted(taken.keys() - own.keys()):
+            self.notes.append(f"For {file}, service {service} gets these stored variables: {', '.join(added)}.")
+        differing = [name for name in known if own[name] != request.stored[name].value] if file != DOT_ENV else []
+        for name in differing:
+            verdict = f"the value in {file} is not used" if name in taken else f"{file} counts for its services"
+            self.notes.append(f"{name} differs in {file} and the cluster; {verdict}.")
+        return {**own, **taken}
+
+    def _value(self, name: str, file: str) -> str:
+        """The shell counts only for a name that the compose files ask it for. Otherwise anybody could store a variable
+        under the name of a token in the shell of the next person who deploys, and read that token in the service."""
+        layers = self._request.layers
+        usable = [values for source, values in layers.items() if source != SHELL or name in self._interpolated]
+        value = next(values[name] for values in usable if name in values)
+        if layers[SHELL].get(name, value) != value:
+            self.notes.append(f"{name}: as in Compose, the value from {SHELL} does not count for env_file {file}.")
+        return value

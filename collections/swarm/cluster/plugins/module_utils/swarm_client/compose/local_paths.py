@@ -1,0 +1,241 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Translates the mounts of paths that exist only on the user's machine.
+
+A merged or data folder becomes a volume. A file or a small read-only folder travels as configs, which every manager
+has. All other files travel in an image.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import stat
+from collections.abc import Sequence
+from typing import Any
+
+from ..deploy.data.project_folders import CONTENT, DATA, MERGED, OWNER, PATH, shown
+from ..deploy.desired import Gap, ProjectFolder
+from ..deploy.state import FILES, NO_FILES
+from ..resources.blobs import LARGEST
+from .content import CannotTravel, Content, MergedFiles, TooLarge
+from .folder_files import GitFailed, Selection, files_in, first_not_checked_out
+from .folder_kinds import Folder, Folders, Recall, is_inside, source_of
+from .nodes import Node
+from .objects import Objects
+from .order import in_cluster
+from .placeholders import placeholders
+
+MOST_CONFIGS, MOST_CONFIG_BYTES = 100, 4 * 2**20
+"""For one folder. Configs live in the raft log and in every manager's memory."""
+Entry = dict[str, Any]
+
+
+class LocalPaths:
+    """`images` collects the digest and the files of what travels in images, by path. `gaps` collects the mounts that
+    lack files on this machine."""
+
+    def __init__(self, objects: Objects, recall: Recall) -> None:
+        self._objects, self._request = objects, objects.project.request
+        self.folders = Folders(objects.project, recall)
+        self.images: dict[str, tuple[str, Content]] = {}
+        self.gaps: list[Gap] = []
+        self._files: set[str] = set()  # that are mounted by themselves
+        self._selections: dict[str, Selection] = {}  # of the merged roots, by path
+
+    def translate(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+        """The mounts and the configs that stand for one mount. Raises ComposeError."""
+        folder = self.folders.all.get(source_of(item, self._objects.project))
+        for key in (key for key in ("propagation", "recursive") if item["bind"][key]):
+            self._objects.findings.warn(item, f"{key} is ignored: only a path on the hosts is a bind mount")
+        advice = "put it on the hosts or into a volume"
+        if folder and folder.kind == MERGED:
+            advice = f"for a volume that gets none of its files, label the service `{folder.how_to_label(DATA)}`"
+        try:
+            return self._folder(folder, item, service) if folder and folder.uses else self._file(item, service)
+        except OSError as error:
+            remedy = f"; {advice}" if folder and folder.kind == MERGED else ""
+            raise item.error(f"cannot read {error.filename}: {error.strerror}{remedy}") from None
+        except TooLarge as error:
+            raise item.error(f"{item['source'].text} exceeds the limit of {error}; {advice}") from None
+        except CannotTravel as error:
+            raise item.error(str(error)) from None
+        except GitFailed as error:
+            raise item.error(f"cannot tell which files of {item['source'].text} git ignores: {error}") from None
+
+    def described(self) -> list[ProjectFolder]:
+        """For the plan: the roots that services use, and the content in images."""
+        found: dict[str, ProjectFolder] = {}
+        for folder in sorted((it for it in self.folders.all.values() if it.uses), key=lambda it: it.source):
+            subject = self.folders.root_of(folder) if folder.has_volume else folder
+            if subject.path in found or not (folder.has_volume or folder.path in self.images):
+                continue
+            digest, files = self.images.get(subject.path, (NO_FILES, None))
+            found[subject.path] = ProjectFolder(
+                path=subject.path,
+                kind=subject.kind,
+                volume=self.folders.volume(folder) if folder.has_volume else "",
+                writers=folder.writers,
+                labelled=bool(subject.label),
+                has_files=any(files_in(subject.source)),
+                place=folder.uses[0][1].says(""),
+                digest=digest,
+                listing=files.listing if isinstance(files, MergedFiles) else {},
+                behind=self._selections.get(subject.path, Selection()).behind,
+                apart=sorted(
+                    os.path.relpath(it, subject.source)
+                    for it in self._files
+                    if subject.is_root and is_inside(it, subject.source)
+                ),
+            )
+        return list(found.values())
+
+    def _file(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+        source = source_of(item, self._objects.project)
+        self._files.add(source)
+        if not item["read_only"]:
+            message = f"{item['source'].text} is a single file, so it is read-only; add :ro"
+            self._objects.findings.warn(item, message, fact="single file")
+        self._note_gaps(item, service, *os.path.split(os.path.realpath(source)))
+        if os.path.getsize(source) <= LARGEST["config"]:
+            return [], [self._config(item, source, item.get("target"))]
+        mount = self._image(item, os.path.relpath(source, self._request.folder), [])
+        return [{**mount, "readonly": True, "subpath": os.path.basename(os.path.realpath(source))}], []
+
+    def _folder(self, folder: Folder, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+        if not folder.kind:  # it was refused
+            return [], []
+        target = posixpath.normpath(item.get("target"))
+        inner = {os.path.relpath(it.source, folder.source): it for it in self.folders.roots_in(folder)}
+        taken = [it.get("target", "") for it in service["volumes"]] + [
+            it.value.partition(":")[0] for it in service["tmpfs"]
+        ]
+        below = [it for it in map(posixpath.normpath, taken) if it != target and is_inside(it, target)]
+        # A bind mount shows the volumes inside it too, unless another mount covers them.
+        nested = [
+            self._volume(root, f"{target}/{path}", item, service)
+            for path, root in sorted(inner.items())
+            if not any(is_inside(f"{target}/{path}", it) for it in below)
+        ]
+        if folder.kind != DATA and (absent := first_not_checked_out(folder.source)):
+            text = f"the sparse checkout lacks {shown(os.path.relpath(absent, self._request.folder))}"
+            self._note(item, service, target, text, is_odd=True)
+        if folder.has_volume:
+            return [self._volume(folder, target, item, service), *nested], []
+        if not inner and not any(files_in(folder.source)):
+            self._note_emptiness(item, service, target, folder)
+        is_image = os.path.isdir(folder.source) and (folder.writers or folder.label or folder.is_deployed)
+        files = None if is_image else _few_files(folder.source, list(inner))
+        if files is None:
+            mount = self._image(item, folder.path, list(inner))
+            self._note_gaps(item, service, folder.source, *self.images[folder.path][1].paths[1:])
+            return [mount, *nested], []
+        if os.path.isdir(folder.source):
+            self._note_gaps(item, service, folder.source, *files, *_empty_folders(folder.source, list(inner)))
+        # A bind mount hides what the image has in that folder. An empty tmpfs below the files does the same.
+        empty = {"type": "tmpfs", "target": item.get("target"), "tmpfs_mode": "755"}
+        targets = {os.path.join(folder.source, path): posixpath.join(item.get("target"), path) for path in files}
+        visible = {path: at for path, at in targets.items() if not any(is_inside(at, it) for it in below)}
+        return [empty, *nested], [self._config(item, path, at) for path, at in visible.items()]
+
+    def _volume(self, folder: Folder, target: str, item: Node, service: Node) -> Entry:
+        root = self.folders.root_of(folder)
+        labels = {**self._objects.labels(), PATH: root.path, **self._owner(folder)}
+        if root.kind == MERGED:
+            labels[FILES] = self._merged(root, item)
+            selection = self._selections[root.path]
+            if not selection.has_files:
+                self._note_emptiness(item, service, target, root)
+            if os.path.isdir(root.source):
+                self._note_gaps(item, service, root.source, *selection.paths, target=target)
+        mount = {
+            "type": "volume",
+            "source": self.folders.volume(folder),
+            "target": target,
+            "readonly": item.get("read_only"),
+            "no_copy": True,
+            "subpath": folder is not root and os.path.relpath(folder.source, root.source),
+            "labels": labels,
+        }
+        return {key: value for key, value in mount.items() if value}
+
+    def _merged(self, root: Folder, item: Node) -> str:
+        """The digest of the files that travel into a root."""
+        if root.path not in self._selections:
+            selection = self.folders.selection(root, self._secrets_in(root.source, item))
+            if selection.paths:
+                inner = [os.path.relpath(it.source, root.source) for it in self.folders.roots_in(root)]
+                files = MergedFiles.among(root.source, selection.paths, inner)
+                self.images[root.path] = files.digest(root.path), files
+            self._selections[root.path] = selection
+        return self.images[root.path][0] if root.path in self.images else NO_FILES
+
+    def _owner(self, folder: Folder) -> dict[str, str]:
+        """A folder that the user has given away or opened to all begins like that in the cluster too."""
+        if not os.path.isdir(folder.source) or (folder.kind == DATA and any(files_in(folder.source))):
+            return {}
+        status, usual = os.stat(folder.source), os.stat(self._request.folder)
+        ids = f"{status.st_uid}:{status.st_gid}" if status.st_uid not in (0, usual.st_uid) else "0:0"
+        is_prepared = ids != "0:0" or status.st_mode & ~usual.st_mode & stat.S_IWOTH
+        return {OWNER: f"{ids}:{stat.S_IMODE(status.st_mode) & 0o1777:03o}"} if is_prepared else {}
+
+    def _secrets_in(self, source: str, item: Node) -> list[str]:
+        files = (entry.get("file", "") for _key, entry in self._objects.project.document["secrets"].items())
+        secrets = sorted({os.path.relpath(file, source) for file in files if file and is_inside(file, source)})
+        if secrets:
+            self._objects.findings.warn(item, f"the files of secrets are left out: {', '.join(secrets)}")
+        return secrets
+
+    def _image(self, item: Node, path: str, mount_points: list[str]) -> Entry:
+        source = source_of(item, self._objects.project)
+        if path not in self.images:
+            content = Content.of(source, mount_points, self._secrets_in(source, item))
+            self.images[path] = content.digest(path), content
+        mount = {"type": CONTENT, "source": self.images[path][0], "target": item.get("target"), "labels": {PATH: path}}
+        return {**mount, "readonly": True} if item["read_only"] else mount
+
+    def _note_emptiness(self, item: Node, service: Node, target: str, folder: Folder) -> None:
+        is_missing = not os.path.isdir(folder.source)
+        text = f"{shown(folder.path)} {'is missing' if is_missing else 'has no files to send'} on this machine"
+        self._note(item, service, target, text, is_odd=is_missing and not folder.has_volume)
+
+    def _note_gaps(self, item: Node, service: Node, folder: str, *paths: str, target: str = "") -> None:
+        for text in placeholders(folder, paths, self._request.folder):
+            self._note(item, service, target or item.get("target"), text, is_odd=True)
+
+    def _note(self, item: Node, service: Node, target: str, text: str, is_odd: bool) -> None:
+        short = in_cluster(service.key.removeprefix("services."))
+        self.gaps.append(Gap(service=short, target=target, place=item.says(""), text=text, is_odd=is_odd))
+
+    def _config(self, item: Node, path: str, target: str) -> Entry:
+        config = self._objects.file(item["source"], path, self._request.content(item.holding(path)))
+        mode = "0555" if os.stat(path).st_mode & 0o100 else "0444"
+        return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode}
+
+
+def _few_files(root: str, skipped: list[str]) -> list[str] | None:
+    """The files below a folder, relative to it; None if configs cannot carry them. Raises OSError."""
+
+    def unreadable(error: OSError) -> None:
+        if not isinstance(error, FileNotFoundError):  # it may exist only for the data inside it
+            raise error
+
+    paths: list[str] = []
+    size = 0
+    for count, (folder, folders, names) in enumerate(os.walk(root, onerror=unreadable, followlinks=True)):
+        folders[:] = sorted(it for it in folders if os.path.relpath(os.path.join(folder, it), root) not in skipped)
+        for path in (os.path.join(folder, name) for name in sorted(names)):
+            if not os.path.isfile(path) or os.path.getsize(path) > LARGEST["config"]:
+                return None
+            paths.append(os.path.relpath(path, root))
+            size += os.path.getsize(path)
+        if max(len(paths), count) > MOST_CONFIGS or size > MOST_CONFIG_BYTES:
+            return None
+    return paths
+
+
+def _empty_folders(root: str, skipped: Sequence[str]) -> list[str]:
+    """Configs leave them out, but one may be a submodule."""
+    empty = (folder for folder, folders, names in os.walk(root) if not folders and not names and folder != root)
+    return [path for path in (os.path.relpath(it, root) for it in empty) if path not in skipped]

@@ -1,0 +1,134 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Translates a service's networks, aliases and ports."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ..resources.routes import HOST_LABEL
+from .nodes import Node
+from .objects import Objects
+from .short_syntax import port_range
+
+ADDRESSES, BOUND_PORTS, ROUTED_PORT = "swarm.publish.addresses", "swarm.publish.ports", "swarm.http.port"
+_EVERYWHERE = (None, "0.0.0.0", "::")
+Entry = dict[str, Any]
+
+
+def networks_of(name: str, service: Node, objects: Objects) -> list[Entry]:
+    """Return a service's networks. Its name is an alias on each."""
+    mode = service["network_mode"]
+    if mode and mode.value != "default":
+        if mode.value not in ("host", "none", "bridge"):
+            raise mode.error(
+                "tasks cannot share a network namespace; put both services on one network, where they reach each "
+                "other by name"
+            )
+        if service["networks"]:
+            raise mode.error("a service cannot have both network_mode and networks; remove one")
+        return [] if mode.value == "bridge" else [{"name": mode.value, "aliases": [], "driver_opts": None}]
+    others = [] if objects.stack_file else _other_names(service)
+    found = []
+    for key, entry in service["networks"].items() or [("default", service["networks"])]:
+        aliases = [*entry.get("aliases", []), name]
+        aliases += [alias for alias in dict.fromkeys(others) if alias not in aliases]
+        found.append({"name": objects.network(key, entry), "aliases": aliases, "driver_opts": entry.get("driver_opts")})
+    return sorted(found, key=lambda entry: entry["name"])
+
+
+def _other_names(service: Node) -> list[str]:
+    """Return the further names under which Compose's containers find this one."""
+    return [name for name in (service.get("container_name"), service.get("hostname")) if name and "{{" not in name]
+
+
+def routed_port(service: Node, labels: dict[str, str], objects: Objects) -> dict[str, str]:
+    """Return the label that sends a route's requests to the port under `expose`."""
+    if HOST_LABEL not in labels or ROUTED_PORT in labels:
+        return {}
+    ports = {it.removesuffix("/tcp") for it in service.get("expose", []) if not it.endswith(("/udp", "/sctp"))}
+    ports = {"443" if labels.get("swarm.http.protocol") == "https" else "80"} & ports or ports
+    if len(ports) == 1 and min(ports).isdecimal() and not objects.stack_file:
+        return {ROUTED_PORT: min(ports)}
+    if ports:
+        objects.findings.warn(service["expose"], f"the routers choose the port by the image; set {ROUTED_PORT}")
+    return {}
+
+
+def ports_of(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, str]]:
+    """Return a service's published ports, and the label that limits them to some addresses."""
+    if service.get("network_mode") in ("host", "none") and service["ports"]:
+        objects.findings.warn(service["ports"], f"ignored: network_mode is {service.get('network_mode')}")
+        return [], {}
+    ports: dict[tuple[Any, ...], Entry] = {}
+    addresses: dict[tuple[Any, ...], set[str]] = {}
+    for item in service["ports"]:
+        address = _address(item, objects)
+        for port in _ports(item):
+            key = port["published_port"], port["target_port"], port["protocol"], port["mode"]
+            ports[key] = port
+            addresses.setdefault(key, set()).add(address)
+    label = _addresses_label(service, addresses, objects)
+    return sorted(ports.values(), key=lambda port: (port["published_port"] or 0, port["target_port"])), label
+
+
+def _ports(item: Node) -> list[Entry]:
+    """As with the docker CLI, each port of a published range leads to the target."""
+    if not 0 < item.get("target", 0) <= 65535:
+        raise item.error("the entry needs a target port from 1 to 65535")
+    common = {"protocol": item.get("protocol", "tcp"), "mode": item.get("mode", "ingress"), "name": item.get("name")}
+    numbers = port_range(item.get("published", "0"))
+    return [{"target_port": item.get("target"), "published_port": number or None, **common} for number in numbers]
+
+
+def _address(item: Node, objects: Objects) -> str:
+    """Return the host address of a port, or "" for all addresses."""
+    address = item.get("host_ip")
+    if address in _EVERYWHERE:
+        return ""
+    if address == "::1":
+        objects.findings.warn(item, "the port answers on 127.0.0.1 instead of ::1")
+        return "127.0.0.1"
+    return str(address)
+
+
+def _addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]], objects: Objects) -> dict[str, str]:
+    addresses = list(by_port.values())
+    limited = [item for item in service["ports"] if item.get("host_ip") not in _EVERYWHERE]
+    if not limited or all("" in one for one in addresses):
+        return {}
+    is_lenient = objects.stack_file and not any(item.text for item in limited)  # as docker stack deploy accepts it
+    if any(item.get("mode") == "host" for item in limited):
+        problem = "a port with mode: host is open on all addresses; remove the mode or the address"
+    elif any(":" in address for one in addresses for address in one):
+        problem = "a port can be limited only to IPv4 addresses; write one, or remove the address"
+    elif all(one == addresses[0] for one in addresses):
+        return {ADDRESSES: ",".join(sorted(addresses[0]))}
+    elif is_lenient:
+        problem = "for ports with different addresses, write ADDRESS:PUBLISHED:TARGET"
+    else:
+        bound = {port: own for port, own in by_port.items() if "" not in own}
+        entries = [
+            f"{address}:{published or ''}:{target}/{protocol}"
+            for (published, target, protocol, _mode), own in bound.items()
+            for address in own
+        ]
+        return {BOUND_PORTS: ",".join(sorted(entries))}
+    if is_lenient:
+        objects.findings.warn(limited[0], f"host_ip has no effect, and the port is open on ALL addresses: {problem}")
+        return {}
+    raise limited[0].error(problem)
+
+
+def check_published_once(services: Node, objects: Objects) -> None:
+    """Refuse a port that the project publishes twice."""
+    first: dict[tuple[str, str], tuple[str, Node]] = {}
+    for name, service in services.items():
+        for item in service["ports"] if service.get("network_mode") not in ("host", "none") else ():
+            if item.get("published", "0") == "0" or item.get("mode") == "host":
+                continue
+            owner, other = first.setdefault((item.get("published"), item.get("protocol", "tcp")), (name, item))
+            if owner != name or other.get("target") != item.get("target"):
+                hint = "write `ports: !override` to replace the list" if other.file != item.file else "change one"
+                objects.findings.refuse(item, f"{other.place} publishes port {item.get('published')} too; {hint}")

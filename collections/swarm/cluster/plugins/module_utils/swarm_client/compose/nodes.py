@@ -1,0 +1,171 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Values of a compose file that know where they were written, and the errors and warnings that point at them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from ..deploy.desired import Blank
+
+RESET, OVERRIDE = "!reset", "!override"
+MOST_ERRORS = 20
+
+
+class ComposeError(ValueError):
+    """A compose file is invalid. Each line of the message names a file, a line, a key and the problem."""
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """A scalar, a list of nodes or a dict of nodes. `text` is a scalar as it was written, and `key` its dotted path.
+
+    A key that is missing gives a node with the value None, so `service["deploy"]["replicas"]` never fails.
+    """
+
+    value: Any
+    file: str
+    line: int = 0
+    key: str = ""
+    tag: str = ""
+    text: str = ""
+    pwd_base: str = ""  # if $PWD gave the start of its text: the folder where its file's relative paths start
+
+    def __bool__(self) -> bool:
+        return bool(self.value)
+
+    def __getitem__(self, name: str) -> Node:
+        found: Node | None = self.value.get(name) if isinstance(self.value, dict) else None
+        return Node(None, self.file, self.line, self.below(name)) if found is None else found
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self.value if isinstance(self.value, list) else ())
+
+    def items(self) -> Iterable[tuple[str, Node]]:
+        """Return the entries of a mapping."""
+        return self.value.items() if isinstance(self.value, dict) else ()
+
+    def has(self, name: str) -> bool:
+        """Whether a mapping has this key, even without a value."""
+        return isinstance(self.value, dict) and name in self.value
+
+    def below(self, name: str) -> str:
+        """Return the dotted path of a key in this mapping."""
+        return f"{self.key}.{name}" if self.key else name
+
+    def get(self, name: str, default: Any = None) -> Any:
+        """Return the plain value of a key."""
+        found = self[name].plain()
+        return default if found is None else found
+
+    def plain(self) -> Any:
+        """Return the value without locations."""
+        if isinstance(self.value, dict):
+            return {name: part.plain() for name, part in self.value.items()}
+        if isinstance(self.value, list):
+            return [part.plain() for part in self.value]
+        return self.value
+
+    def holding(self, value: Any) -> Node:
+        """Return a node with another value at the same location."""
+        return Node(value, self.file, self.line, self.key, self.tag, self.text, self.pwd_base)
+
+    def wrap(self, value: Any) -> Node:
+        """Turn plain data, which may contain nodes, into nodes at this location."""
+        if isinstance(value, Node):
+            return value
+        if isinstance(value, dict):
+            value = {str(name): self.wrap(part) for name, part in value.items()}
+        elif isinstance(value, (list, tuple)):
+            value = [self.wrap(part) for part in value]
+        return Node(value, self.file, self.line, self.key, text=value if isinstance(value, str) else "")
+
+    @property
+    def place(self) -> str:
+        """FILE:LINE. An inline definition has no lines."""
+        return f"{self.file}:{self.line}" if self.line else self.file
+
+    def says(self, message: str) -> str:
+        """Prefix a message with the file, the line and the key."""
+        return ": ".join(part for part in (self.place, self.key, message) if part)
+
+    def error(self, message: str) -> ComposeError:
+        """Return an error that points here."""
+        return ComposeError(self.says(message))
+
+
+@dataclass
+class _Fact:
+    """`position` is its line among the warnings. `places` has each single warning, with its service or ""."""
+
+    position: int
+    places: dict[str, str] = field(default_factory=dict)
+
+    def line(self) -> str:
+        first, *others = self.places
+        if not others:
+            return first
+        count = f"{len(others)} more places" if len(others) > 1 else "1 more place"
+        services = ", ".join(dict.fromkeys(self.places[other] for other in others))
+        return f"{first} (likewise at {count}{f', in {services}' if services else ''})"
+
+
+@dataclass
+class Findings:
+    """Collects warnings and errors, so that one run shows all lines that need attention.
+
+    `services` are the names that the files declare. A name may have dots, so a key alone does not show where it ends.
+    """
+
+    warnings: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+    services: set[str] = field(default_factory=set)
+    blanks: list[Blank] = field(default_factory=list, repr=False)
+    _facts: dict[tuple[str, str], _Fact] = field(default_factory=dict)
+
+    def warn(self, node: Node, message: str, fact: str = "") -> None:
+        """Record a warning. The warnings of services about one fact share a line.
+
+        The same message at the same key is one fact. `fact` names one whose messages or keys differ.
+        """
+        owners = [name for name in self.services if f"{node.key}.".startswith(f"services.{name}.")]
+        service = max(owners, key=len, default="")
+        key = node.key.removeprefix(f"services.{service}")
+        identity = (fact, "") if fact and service else (message, key)
+        if identity not in self._facts:
+            self._facts[identity] = _Fact(len(self.warnings))
+            self.warnings.append("")
+        known = self._facts[identity]
+        known.places[node.says(message)] = service
+        self.warnings[known.position] = known.line()
+
+    def refuse(self, node: Node, message: str) -> None:
+        """Record an error and go on."""
+        self.errors.append(node.says(message))
+
+    @contextmanager
+    def collecting(self) -> Iterator[None]:
+        """Record a ComposeError of the block, and go on after it."""
+        try:
+            yield
+        except ComposeError as error:
+            self.errors.append(str(error))
+
+    def stop_if_refused(self) -> None:
+        """Raise one ComposeError with the recorded errors."""
+        errors = list(dict.fromkeys(self.errors))
+        more = [f"and {len(errors) - MOST_ERRORS} more errors"] if len(errors) > MOST_ERRORS else []
+        if errors:
+            raise ComposeError("\n".join([*errors[:MOST_ERRORS], *more]))
+
+
+def suggestion(word: str, known: Iterable[str]) -> str:
+    """Return "; did you mean …?" with the nearest known word, or ""."""
+    import difflib  # slow to load, and only errors need it
+
+    near = difflib.get_close_matches(word.lower(), list(known), 1)
+    return f"; did you mean {near[0]}?" if near else ""

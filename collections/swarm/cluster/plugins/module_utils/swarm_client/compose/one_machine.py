@@ -1,0 +1,64 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Finds what services expect from running on one machine."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from ..deploy.plan.hosts import HOST_NETWORK
+from .mounts import ties_to_a_host
+from .nodes import Findings, Node
+
+Entry = dict[str, Any]
+_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
+_OF_THE_SYSTEM = re.compile(r"/|/(proc|sys|dev(?!/shm))(/.*)?|.*/docker\.sock")
+
+
+def local_things(params: Entry) -> list[str]:
+    """What a service shares only with the tasks on its host: paths, volumes, and the host's network."""
+    mounts = [it for it in params["mounts"] if ties_to_a_host(it) or _is_in_memory(it)]
+    sources = [it["source"] for it in mounts if not _OF_THE_SYSTEM.fullmatch(it["source"]) and "{{" not in it["source"]]
+    uses_host = _is_on_host(params) or any("host-gateway" in addresses for addresses in params["hosts"].values())
+    return sorted({*sources, *([HOST_NETWORK] if uses_host and params.get("replicas") == 1 else [])})
+
+
+def without_loners(local: dict[str, list[str]], services: dict[str, Entry]) -> dict[str, list[str]]:
+    """Leave out what holds no lasting data, unless two services meet there."""
+    fleeting = {HOST_NETWORK} | {it["source"] for one in services.values() for it in one["mounts"] if _is_in_memory(it)}
+    alone = {thing for thing in fleeting if sum(thing in things for things in local.values()) < 2}
+    if not any(HOST_NETWORK in local[name] and _is_on_host(params) for name, params in services.items()):
+        alone.add(HOST_NETWORK)  # published ports answer on every host
+    return {name: [thing for thing in things if thing not in alone] for name, things in local.items()}
+
+
+def _is_on_host(params: Entry) -> bool:
+    return any(network["name"] == "host" for network in params["networks"])
+
+
+def _is_in_memory(mount: Entry) -> bool:
+    return bool(((mount.get("driver_config") or {}).get("options") or {}).get("type") == "tmpfs")
+
+
+def warn_about_sockets(services: Node, findings: Findings) -> None:
+    """A program that lists containers on the socket misses those of the other hosts."""
+    on_the_socket = [service for _name, service in services.items() if _socket_mounts(service)]
+    if not on_the_socket:
+        return
+    # It is slow to load, and few projects need it.
+    from .proxies import advice
+
+    sites = advice.sites_of(services)
+    remedy = advice.advice_for(sites) if sites else "For all hosts, make it global or use the program's Swarm mode"
+    for service in on_the_socket:
+        is_placed = service["deploy"]["mode"].value == "global" or service["deploy"]["placement"]["constraints"]
+        for item in _socket_mounts(service) if sites or not is_placed else ():
+            findings.warn(item, f"the socket lists only the containers of one host. {remedy}")
+    for site in sites:
+        advice.warn_about_gaps(site, services[site.name], findings)
+
+
+def _socket_mounts(service: Node) -> list[Node]:
+    return [item for item in service["volumes"] if item.get("source") in _SOCKETS]

@@ -1,0 +1,79 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Works out which services wait for which, and which of them are jobs."""
+
+from __future__ import annotations
+
+import graphlib
+
+from .nodes import Node, suggestion
+from .project import Project
+
+DEPENDS_ON = "swarm.task.depends_on"
+_CONDITIONS = {
+    "service_started": "running",
+    "service_healthy": "healthy",
+    "service_completed_successfully": "completed",
+}
+Needs = dict[str, dict[str, str]]
+"""For each service, the condition that it waits for in each of its dependencies."""
+
+
+def in_cluster(name: str) -> str:
+    """A service's name cannot have dots. Its name in the file stays an alias."""
+    return name.replace(".", "-")
+
+
+def needs_of(project: Project) -> Needs:
+    """Return the dependencies of all services. Errors, such as a cycle, go to the project's findings."""
+    services = project.document["services"]
+    needs: Needs = {}
+    for name, service in services.items():
+        links = {link.value.partition(":")[0]: link for link in service["links"]}
+        entries = {**links, **dict(service["depends_on"].items())}
+        needs[name] = {
+            other: _CONDITIONS[entry.get("condition", "service_started")]
+            for other, entry in sorted(entries.items())
+            if _is_awaited(other, entry, project)
+        }
+    try:
+        graphlib.TopologicalSorter(needs).prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1][::-1]
+        message = f"the services wait for each other: {' -> '.join(cycle)}; remove one of these dependencies"
+        project.findings.refuse(services[cycle[0]]["depends_on"], message)
+    return needs
+
+
+def _is_awaited(name: str, entry: Node, project: Project) -> bool:
+    services = project.document["services"]
+    if services.has(name):
+        return 0 not in (services[name].get("scale"), services[name]["deploy"].get("replicas"))
+    if entry.get("required", True) and name in project.inactive:
+        project.findings.refuse(entry, f"service {name} is in no active profile; activate one, or set required: false")
+    elif entry.get("required", True):
+        project.findings.refuse(entry, f"there is no service {name}{suggestion(name, dict(services.items()))}")
+    return False
+
+
+def jobs_in(needs: Needs) -> set[str]:
+    """Return the services that another one needs completed."""
+    return {name for awaited in needs.values() for name, condition in awaited.items() if condition == "completed"}
+
+
+def conditions_of(awaited: dict[str, str], jobs: set[str]) -> dict[str, str]:
+    """Return one service's dependencies. A job does not stay running, so a service always waits for it to complete."""
+    return {in_cluster(name): "completed" if name in jobs else state for name, state in awaited.items()}
+
+
+def links_of(service: Node) -> dict[str, str]:
+    """Return the service that each alias under `links` stands for."""
+    pairs = (link.value.partition(":") for link in service["links"])
+    return {alias: in_cluster(name) for name, _colon, alias in pairs if alias not in ("", name)}
+
+
+def label_of(conditions: dict[str, str]) -> dict[str, str]:
+    """Return the label that makes the cluster enforce one service's dependencies."""
+    text = ",".join(f"{name}:{state}" for name, state in conditions.items())
+    return {DEPENDS_ON: text} if text else {}

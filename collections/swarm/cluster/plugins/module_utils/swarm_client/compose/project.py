@@ -1,0 +1,267 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Loads compose files into one project: what `docker compose config` prints, with the location of every value.
+
+Each file is parsed (yaml_text.py), checked (shapes.py), completed by `extends` and `include`, and merged over the
+earlier ones (merging.py). Then profiles select the services, and env files become part of their environment.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from . import stored
+from . import variables as env
+from .env_files import EnvFiles
+from .keys import FILE, SERVICE
+from .merging import last_per_published_port, merge, settled
+from .nodes import Findings, Node, suggestion
+from .request import Request, Source
+from .shapes import Checker
+from .yaml_text import DEEPEST, parse
+
+KINDS = ("services", "networks", "volumes", "secrets", "configs")
+NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
+MOST_FILES = 1000
+"""Limit for the files that one project loads. A file counts each time that it is included."""
+
+
+@dataclass(frozen=True)
+class Project:
+    """A loaded project. `document` has only the active services; `inactive` names those of other profiles."""
+
+    name: str
+    document: Node
+    inactive: list[str]
+    request: Request
+    findings: Findings
+    compose_files: Sequence[str] = ()  # with those of `include` and `extends`
+    env_files: Sequence[str] = ()  # with the label files
+    blank_env_files: Mapping[str, list[str]] = field(default_factory=dict)  # by service: a message for each
+    replaced_name: str | None = None  # the value that NAME_VARIABLE had, if that is not the project's name
+    notes: Sequence[str] = ()  # about its variables
+    replaced_env_files: Mapping[str, list[str]] = field(default_factory=dict)  # missing, but imported
+
+
+def load(request: Request, findings: Findings, name_variable: str | None = None) -> Project:
+    """Load a project. Raises ComposeError with all errors that it found.
+
+    NAME_VARIABLE holds the project's name, unless `name_variable` is given."""
+    with stored.masking(request, findings):
+        return _load(request, findings, name_variable)
+
+
+def _load(request: Request, findings: Findings, name_variable: str | None) -> Project:
+    loader = _Loader(request, findings)
+    parsed = [document for source in request.sources for document in loader.parse(source)]
+    name = request.name or _name(parsed, request)
+    given = name if request.stack_file else request.variables.get(NAME_VARIABLE, name)
+    if not request.stack_file:
+        own = {NAME_VARIABLE: name if name_variable is None else name_variable}
+        request = replace(
+            request, variables={**request.variables, **own}, local_variables={**request.local_variables, **own}
+        )
+    local_variables = request.local_variables if request.stored else None
+    checker = Checker(request.folder, request.variables, findings, request.stack_file, local_variables)
+    document = loader.merged(parsed, checker, ())
+    findings.stop_if_refused()
+    _warn_of_unknown_profiles(document["services"], request.profiles, findings)
+    services, inactive = {}, []
+    blanks: dict[str, list[str]] = {}
+    files = EnvFiles(document["services"], request, findings)
+    for key, service in document["services"].items():
+        profiles = service.get("profiles")
+        if profiles and not {"*", *profiles} & set(request.profiles):
+            inactive.append(key)
+            continue
+        with findings.collecting():
+            service = last_per_published_port(service) if request.stack_file else service
+            own_variables = loader.variables_of.get(key, request.variables)
+            found, blanks[key] = files.read(key, service, own_variables)
+            services[key] = _with_files(service, found, request, own_variables, findings)
+    findings.stop_if_refused()
+    document = document.holding({**document.value, "services": document["services"].holding(services)})
+    env_files = [path for path in dict.fromkeys(request.opened) if path not in loader.paths]
+    compose_files, replaced = list(dict.fromkeys(loader.paths)), None if given == name else given
+    notes = [*stored.differences(request), *dict.fromkeys(files.notes), *stored.unused(request, files.handed)]
+    return Project(
+        name, document, inactive, request, findings, compose_files, env_files, blanks, replaced, notes, files.replaced
+    )
+
+
+def outline(request: Request) -> tuple[str, list[str]]:
+    """Return the project's name and the services in its own files, without a check of the rest."""
+    loader = _Loader(request, Findings())
+    parsed = [document for source in request.sources for document in loader.parse(source)]
+    services = [name for document in parsed for name, _node in document["services"].items()]
+    return request.name or _name(parsed, request), list(dict.fromkeys(services))
+
+
+def _name(documents: Sequence[Node], request: Request) -> str:
+    """Return the last `name` in the files, or else the folder's name."""
+    named = [document["name"] for document in documents if document.has("name")]
+    if not named:
+        return stack_name_of(os.path.basename(request.folder))
+    node = replace(named[-1], key="name")
+    text = "" if node.value is None else node.text
+    try:
+        name = env.substitute(text, request.variables, lambda _name: None)
+        local = env.substitute(text, request.local_variables, lambda _name: None) if request.stored else name
+    except ValueError as error:
+        raise node.error(str(error)) from None
+    if name != local:
+        raise node.error("a stored variable cannot choose the stack; name it with --project-name")
+    if not name.strip():
+        raise node.error("the name is empty; give it a value, or remove the key to use the folder's name")
+    return stack_name_of(name)
+
+
+def stack_name_of(name: str) -> str:
+    """Drop the characters that a project's name cannot have."""
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+
+
+def _warn_of_unknown_profiles(services: Node, wanted: Sequence[str], findings: Findings) -> None:
+    known = {"", "*"}
+    for _name, service in services.items():
+        known.update(service.get("profiles") or ())
+    findings.warnings += [f"no service has the profile {name}" for name in wanted if name not in known]
+
+
+def _with_files(
+    service: Node, found: Mapping[str, str], request: Request, variables: Mapping[str, str], findings: Findings
+) -> Node:
+    """Merge what a service's env files and label files give into its `environment` and `labels`."""
+    own = {name: variables.get(name) if node.value is None else node for name, node in service["environment"].items()}
+    labels: dict[str, str] = {}
+    for path in service["label_file"]:
+        labels.update(env.env_file(request.content(path), request.shown(path.value), labels, findings))
+    entries = {name: node for name, node in service.items() if name not in ("env_file", "label_file")}
+    entries["environment"] = service["environment"].wrap({**found, **own})
+    entries["labels"] = service["labels"].wrap({**labels, **dict(service["labels"].items())})
+    return service.holding(entries)
+
+
+class _Loader:
+    """Reads files, and follows their `extends` and `include`."""
+
+    def __init__(self, request: Request, findings: Findings) -> None:
+        self._request, self._findings = request, findings
+        self.paths: list[str] = []
+        self._bases: dict[tuple[str, int], Node] = {}
+        self._checkers: list[Checker] = []  # keeps the ids in `_bases` unique
+        self.variables_of: dict[str, Mapping[str, str]] = {}
+        """The variables of each included service, which has its own `.env`."""
+
+    def parse(self, source: Source | Node) -> list[Node]:
+        """Return the documents of a source, or of the file that a value names."""
+        if isinstance(source, Mapping):
+            return [Node(None, "definition").wrap(dict(source))]
+        path = source if isinstance(source, Node) else Node(source, "")
+        self.paths.append(path.value)
+        if len(self.paths) > MOST_FILES:
+            raise path.error(f"the project loads more than the limit of {MOST_FILES} files")
+        repeated = self._findings.warn if self._request.stack_file else self._findings.refuse
+        documents = parse(self._request.content(path), self._request.shown(path.value), repeated)
+        return [document for document in documents if document.value is not None]
+
+    def merged(self, documents: Sequence[Node], checker: Checker, including: tuple[str, ...]) -> Node:
+        """Check, complete and merge parsed documents. `including` holds the files that led here."""
+        result = Node({}, documents[0].file if documents else "the compose file", 1 if documents else 0)
+        for parsed in documents:
+            document = self._checked(parsed, checker)
+            self._findings.stop_if_refused()
+            names = dict(document["services"].items())
+            services = {name: self._extended(document, name, checker, ()) for name in names}
+            document = document.holding({**document.value, "services": document["services"].holding(services)})
+            for entry in document["include"]:
+                result = _joined(result, self._included(entry, checker, including))
+            result = merge(result, document, FILE)
+        return settled(result)
+
+    def _checked(self, parsed: Node, checker: Checker) -> Node:
+        document = checker.document(parsed, FILE)
+        if checker.local_variables is not None:
+            local = replace(checker, variables=checker.local_variables, findings=Findings()).document(parsed, FILE)
+            stored.refuse_choices(document, local, self._request, self._findings)
+        return document
+
+    def _extended(self, document: Node, name: str, checker: Checker, way: tuple[tuple[str, str], ...]) -> Node:
+        service = document["services"][name]
+        extends = service["extends"]
+        if not extends:
+            return service
+        if (document.file, name) in way or len(way) > DEEPEST:
+            raise extends.error(f"services extend each other in a cycle, or more than {DEEPEST} times in a row")
+        way = (*way, (document.file, name))
+        _require_values([extends["file"]])
+        if extends["file"]:
+            document = self._base_file(extends["file"], checker)
+        base = extends.get("service", "")
+        if not document["services"].has(base):
+            known = [name for name, _node in document["services"].items()]
+            raise extends.error(f"{document.file} has no service {base!r}{suggestion(base, known)}")
+        own = service.holding({key: node for key, node in service.items() if key != "extends"})
+        return own.holding(merge(settled(self._extended(document, base, checker, way)), own, SERVICE).value)
+
+    def _base_file(self, path: Node, checker: Checker) -> Node:
+        key = path.value, id(checker)
+        if key not in self._bases:
+            self._checkers.append(checker)
+            there = replace(checker, folder=os.path.dirname(path.value))
+            documents = [self._checked(parsed, there) for parsed in self.parse(path)]
+            self._findings.stop_if_refused()
+            self._bases[key] = documents[0] if documents else Node({}, path.value)
+        return self._bases[key]
+
+    def _included(self, entry: Node, checker: Checker, including: tuple[str, ...]) -> Node:
+        paths = list(entry["path"])
+        if not paths:
+            raise entry.error("the entry needs a path")
+        _require_values([*paths, entry["project_directory"], *entry["env_file"]])
+        if paths[0].value in including or len(including) > DEEPEST:
+            raise paths[0].error(f"files include each other in a cycle, or more than {DEEPEST} levels deep")
+        folder = entry.get("project_directory") or os.path.dirname(paths[0].value)
+        env_files, local = self._request.env_files(list(entry["env_file"]), folder), checker.local_variables
+        variables = {**self._request.variables_in(env_files, checker.variables, self._findings), **checker.variables}
+        if local is not None:
+            local = {**self._request.variables_in(env_files, local, Findings()), **local}
+        there = replace(checker, folder=folder, variables=variables, local_variables=local)
+        parsed = [document for path in paths for document in self.parse(path)]
+        found = self.merged(parsed, there, (*including, paths[0].value))
+        services = {name: with_context(service, folder) for name, service in found["services"].items()}
+        for name in services:
+            self.variables_of.setdefault(name, variables)
+        return found.holding({**found.value, "services": found["services"].holding(services)})
+
+
+def _require_values(paths: Sequence[Node]) -> None:
+    """A variable that is not set must not choose the default."""
+    for path in paths:
+        if path.value == "":
+            raise path.error("the path is empty; give it a value, or remove the key")
+
+
+def with_context(service: Node, folder: str) -> Node:
+    """Give a `build` without a context the project's folder."""
+    build = service["build"]
+    if build.value is None or build["context"]:
+        return service
+    return service.holding({**service.value, "build": build.wrap({**build.value, "context": folder})})
+
+
+def _joined(document: Node, included: Node) -> Node:
+    """Add the objects of an included project. The same name may come twice only with the same content."""
+    entries = dict(document.value)
+    for kind in KINDS:
+        objects = dict(document[kind].items())
+        for name, node in included[kind].items():
+            if name in objects and (objects[name].plain() or {}) != (node.plain() or {}):
+                raise node.error(f"{objects[name].place} defines it differently; rename one of them")
+            objects[name] = node
+        entries[kind] = included[kind].holding(objects)
+    return document.holding(entries)

@@ -1,0 +1,108 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What a caller asks to load, and the only way in which the loader reads a file."""
+
+from __future__ import annotations
+
+import os
+from collections import ChainMap
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from ..resources.stack_variables import Variables
+from .nodes import ComposeError, Findings, Node
+from .variables import env_file
+
+DOT_ENV = ".env"
+SHELL, CLUSTER = "the environment", "the cluster"
+Source = str | Mapping[str, Any]
+"""The path of a compose file, or an inline definition."""
+Layers = Mapping[str, Mapping[str, str]]
+"""The variables of each source, by its name in messages. An earlier one wins."""
+
+
+def read_local(path: str) -> bytes:
+    """Read a file of this machine."""
+    with open(path, "rb") as file:
+        return file.read()
+
+
+@dataclass(frozen=True)
+class Request:
+    """What to load. Relative paths start at `folder`. `read` returns a file's content or raises OSError.
+
+    With `stack_file`, the files mean what they mean to `docker stack deploy`. Otherwise they mean what they mean to
+    `docker compose`.
+    """
+
+    sources: Sequence[Source]
+    folder: str
+    name: str = ""
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    profiles: Sequence[str] = ()
+    stack_file: bool = False
+    read: Callable[[str], bytes] = read_local
+    opened: list[str] = field(default_factory=list, compare=False)
+    """The paths that the project has used. The copies of a request share this list."""
+    files: dict[str, bytes] = field(default_factory=dict, compare=False, repr=False)
+    """What has been read, by path. A pipe gives its content only once. The copies share this too."""
+    stored: Variables = field(default_factory=dict)
+    layers: Layers = field(default_factory=dict, repr=False)  # where `variables` come from
+    local_variables: Mapping[str, str] = field(default_factory=dict, repr=False)  # `variables` without the cluster
+
+    def shown(self, path: str) -> str:
+        """Shorten a path for messages."""
+        return path.removeprefix(self.folder.rstrip("/") + "/")
+
+    def _once(self, path: str) -> bytes:
+        if path not in self.files:
+            self.files[path] = self.read(path)
+        return self.files[path]
+
+    def lacks(self, path: str) -> bool:
+        """Whether there is no such file. A folder counts as none, because `.env` may be a Python environment."""
+        try:
+            self._once(path)
+        except OSError as error:
+            return isinstance(error, FileNotFoundError | IsADirectoryError)
+        return False
+
+    def content(self, path: Node) -> bytes:
+        """Read the file that a value names. Raises ComposeError."""
+        try:
+            data = self._once(path.value)
+        except OSError as error:
+            raise ComposeError(path.says(f"cannot read {path.value}: {error.strerror or error}")) from None
+        self.opened.append(path.value)
+        return data
+
+    def compose_text(self) -> str:
+        """The sources as they are written, as far as they have been read."""
+        return "\n".join(
+            self.files.get(it, b"").decode(errors="replace") if isinstance(it, str) else repr(it) for it in self.sources
+        )
+
+    def env_files(self, paths: Sequence[Node], folder: str) -> Sequence[Node]:
+        """The given paths, or else the folder's `.env` if there is one."""
+        default = os.path.join(folder, DOT_ENV)
+        return paths or ([] if self.lacks(default) else [Node(default, "")])
+
+    def variables_in(
+        self,
+        paths: Sequence[Node],
+        above: Mapping[str, str],
+        findings: Findings,
+        below: Mapping[str, str] | None = None,
+    ) -> dict[str, str]:
+        """What these env files define. Their values may refer to `above`, to earlier lines, and to `below`."""
+        found: dict[str, str] = {}
+        for path in paths:
+            found.update(env_file(self.content(path), self.shown(path.value), {**found, **above}, findings, below))
+        return found
+
+    def with_layers(self, layers: Layers, stored: Variables) -> Request:
+        """Take the variables from these sources. The present ones must be those without the cluster."""
+        merged = dict(ChainMap(*map(dict, layers.values())))
+        return replace(self, variables=merged, layers=layers, stored=stored, local_variables=self.variables)

@@ -1,0 +1,147 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Translates what a service may use: processors, memory, GPUs, devices, privileges and the host's namespaces."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+from typing import Any
+
+from .nodes import Node
+from .objects import Objects
+
+Entry = dict[str, Any]
+
+
+def either(plain: Node, deployed: Node) -> Any:
+    """Return a setting that can be written at two places. Raises ComposeError if they disagree."""
+    if plain.value is not None and deployed.value is not None and plain.value != deployed.value:
+        raise plain.error(f"{deployed.key} in line {deployed.line} has another value; remove one of them")
+    return deployed.value if plain.value is None else plain.value
+
+
+def resources_of(service: Node, objects: Objects) -> Entry:
+    """Return the options of swarm_service for a service's resources."""
+    limits, reserved = (service["deploy"]["resources"][key] for key in ("limits", "reservations"))
+    cpus = either(service["cpus"], limits["cpus"])
+    if cpus is None and service.get("cpu_quota", 0) > 0:
+        cpus = service.get("cpu_quota") / (service.get("cpu_period") or 100_000)
+    memory = either(service["mem_limit"], limits["memory"])
+    pids = either(service["pids_limit"], limits["pids"])
+    return {
+        "limits": {
+            "cpus": cpus,
+            "memory": memory if memory != -1 else None,
+            "pids": pids if pids != -1 else None,
+            "swap": _swap(service["memswap_limit"], memory),
+            "memory_swappiness": service.get("mem_swappiness"),
+        },
+        "reservations": {
+            "cpus": reserved.get("cpus"),
+            "memory": either(service["mem_reservation"], reserved["memory"]),
+            "generic": _generic(reserved["generic_resources"]),
+        },
+        "gpus": _gpus([*service["gpus"], *reserved["devices"]], objects),
+        "devices": [_device(item) for item in service["devices"]] or None,
+        "shm_size": str(service.get("shm_size")) if service["shm_size"] else None,
+        "ulimits": [_ulimit(name, node) for name, node in sorted(service["ulimits"].items())],
+        "privileges": _privileges(service, objects) or None,
+        "pid": _namespace(service["pid"], ("private",), objects),
+        "ipc": _ipc(service, objects),
+    }
+
+
+def _namespace(given: Node, own: tuple[str, ...], objects: Objects) -> str | None:
+    """`own` are the values that ask for nothing but what every task has."""
+    if not given or given.value in own:
+        return None
+    if given.value.startswith(("service:", "container:")):
+        objects.findings.refuse(given, "tasks cannot share a namespace; run both programs in one, or write host")
+    elif given.value != "host":
+        objects.findings.refuse(given, f"{given.value!r} is not {' or '.join(('host', *own))}")
+    return "host"
+
+
+def _ipc(service: Node, objects: Objects) -> str | None:
+    """On one machine, all containers with `ipc: host` share their memory."""
+    services = objects.project.document["services"]
+    if service.get("ipc") == "host" and sum(it.get("ipc") == "host" for _name, it in services.items()) > 1:
+        message = "only tasks on one host share memory; if these services must, give them one placement constraint"
+        objects.findings.warn(service["ipc"], message)
+    return _namespace(service["ipc"], ("private", "shareable"), objects)
+
+
+def _swap(total: Node, memory: int | None) -> int | None:
+    """Compose limits memory and swap together. A service limits the swap."""
+    if not total:
+        return None
+    if not memory or -1 < total.value < memory:
+        raise total.error("it counts memory and swap together, so it needs a mem_limit that is not larger")
+    return -1 if total.value == -1 else int(total.value - memory)
+
+
+def _ulimit(name: str, node: Node) -> Entry:
+    if node.get("soft") is None or node.get("hard") is None:
+        raise node.error("write one number, or both soft and hard")
+    return {"name": name, "soft": node.get("soft"), "hard": node.get("hard")}
+
+
+def _generic(given: Node) -> Entry | None:
+    kinds: dict[str, list[str]] = {}
+    for item in given:
+        spec = item["discrete_resource_spec"] or item["named_resource_spec"]
+        if not spec["kind"] or not spec["value"]:
+            raise item.error("the entry needs a kind and a value")
+        kinds.setdefault(spec.get("kind"), []).append(spec.get("value"))
+    return kinds or None
+
+
+def _gpus(requests: list[Node], objects: Objects) -> str | None:
+    report = objects.findings.warn if objects.stack_file else objects.findings.refuse
+    found = None
+    for item in requests:
+        count = item.get("count", "all")
+        if "gpu" not in item.get("capabilities", ["gpu"]) and item.get("driver") != "nvidia":
+            report(item, "only GPUs can be reserved; list other devices under the service's devices")
+        elif not re.fullmatch(r"all|-1|[0-9]+", count):
+            report(item["count"], f"{count!r} is neither a number nor all")
+        elif found:
+            report(item, "a service has one GPU request; put all GPUs into the first one")
+        elif item["device_ids"]:
+            found = "device=" + ",".join(item.get("device_ids"))
+        elif count != "0":
+            found = "all" if count == "-1" else count
+    return found
+
+
+def _device(item: Node) -> str:
+    source = item.get("source", "")
+    if not source.startswith("/"):
+        raise item.error(f"{source!r} is not a path such as /dev/fuse; for a GPU, set gpus")
+    return f"{source}:{item.get('target', source)}:{item.get('permissions', 'rwm')}"
+
+
+def _privileges(service: Node, objects: Objects) -> Entry:
+    found: Entry = {"credential_spec": service.get("credential_spec")} if service["credential_spec"] else {}
+    for item in service["security_opt"]:
+        name, value, *_rest = [*re.split("[:=]", item.value, maxsplit=1), "true"]
+        part, _colon, label = value.partition(":")
+        if name == "no-new-privileges" and value.lower() in ("true", "false"):
+            found["no_new_privileges"] = value.lower() == "true"
+        elif name == "apparmor" and value in ("unconfined", "docker-default"):
+            found["apparmor"] = "disabled" if value == "unconfined" else "default"
+        elif name == "seccomp" and value == "unconfined":
+            found["seccomp"] = {"mode": value}
+        elif name == "seccomp":
+            request = objects.project.request
+            profile = request.content(item.holding(os.path.join(request.folder, value)))
+            found["seccomp"] = {"profile": base64.b64encode(profile).decode()}
+        elif name == "label" and part in ("disable", "user", "role", "type", "level"):
+            found.setdefault("selinux", {})[part] = label or True
+        else:
+            known = "no-new-privileges, seccomp, label and apparmor=unconfined"
+            objects.findings.refuse(item, f"services do not have the option {item.value}; they have {known}")
+    return found

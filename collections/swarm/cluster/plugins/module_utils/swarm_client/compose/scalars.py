@@ -1,0 +1,110 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Converts scalars to the types of their fields. A variable always gives a string, so each type accepts one.
+
+An empty string counts as no value for every type but text. Each function raises ValueError.
+"""
+
+from __future__ import annotations
+
+import decimal
+import re
+from collections.abc import Callable
+
+from ..rules import values
+from .nodes import Node, suggestion
+
+_FLAGS = {
+    **dict.fromkeys(("true", "yes", "y", "on", "1"), True),
+    **dict.fromkeys(("false", "no", "n", "off", "0"), False),
+    "": None,
+}
+
+
+def _is_integer(node: Node) -> bool:
+    return isinstance(node.value, int) and not isinstance(node.value, bool)
+
+
+def text(node: Node) -> str:
+    """Return a scalar as it was written."""
+    if isinstance(node.value, (dict, list)):
+        raise ValueError('expected text; put text that contains ": " in quotes')
+    return node.text or ("" if node.value is None else printed(node))
+
+
+def printed(node: Node) -> str:
+    """Return the value of a variable or a label. Docker prints what YAML parsed, so 1.10 becomes 1.1."""
+    if isinstance(node.value, bool):
+        return str(node.value).lower()
+    if not isinstance(node.value, float):
+        return str(node.value)
+    exact = decimal.Decimal(repr(node.value)).normalize()
+    if -4 <= exact.adjusted() < 21:
+        return f"{exact:f}"
+    return re.sub(r"e([-+])(\d)$", r"e\g<1>0\2", f"{exact:e}")
+
+
+def flag(node: Node) -> bool | None:
+    """Parse true or false."""
+    word = text(node).strip().lower()
+    if word not in _FLAGS:
+        raise ValueError(f"{text(node)!r} is neither true nor false")
+    return _FLAGS[word]
+
+
+def integer(node: Node) -> int | None:
+    """Parse a whole number."""
+    if isinstance(node.value, (int, float)) and not isinstance(node.value, bool) and node.value == int(node.value):
+        return int(node.value)
+    if not re.fullmatch(r"([-+]?[0-9]{1,20})?", text(node).strip()):
+        raise ValueError(f"{text(node)!r} is not a whole number")
+    return int(text(node)) if text(node).strip() else None
+
+
+def count(node: Node) -> int | None:
+    """Parse a whole number that is not negative."""
+    found = integer(node)
+    if found is not None and found < 0:
+        raise ValueError(f"{found} is negative")
+    return found
+
+
+def number(node: Node) -> float | None:
+    """Parse a number such as 0.5."""
+    if not re.fullmatch(r"(([0-9]+\.?[0-9]*|\.[0-9]+)(e-?[0-9]{1,2})?)?", text(node).strip()):
+        raise ValueError(f"{text(node)!r} is not a number such as 0.5")
+    return float(text(node)) if text(node).strip() else None
+
+
+def size(node: Node) -> int | None:
+    """Parse a size into bytes. -1 means no limit."""
+    if _is_integer(node) or text(node) == "-1":
+        return int(node.value)
+    return values.size(text(node)) if text(node) else None
+
+
+def duration(node: Node) -> str | None:
+    """Check a duration, and return it in its shortest form."""
+    return values.format_duration(values.duration(text(node).replace("µ", "u"))) if text(node) else None
+
+
+def mode(node: Node) -> int | None:
+    """Parse a file mode. YAML has read an unquoted 0440 as octal already; a string holds octal digits."""
+    if _is_integer(node):
+        return int(node.value)
+    if not re.fullmatch(r"((0o)?[0-7]{1,5})?", text(node)):
+        raise ValueError(f"{text(node)!r} is not a file mode such as 0440")
+    return int(text(node), 8) if text(node) else None
+
+
+def one_of(*words: str) -> Callable[[Node], str | None]:
+    """Return a converter that accepts these words, in any case."""
+
+    def convert(node: Node) -> str | None:
+        word = text(node).lower()
+        if word and word not in words:
+            raise ValueError(f"{text(node)!r} is not one of {', '.join(words)}{suggestion(word, words)}")
+        return word or None
+
+    return convert

@@ -1,0 +1,76 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Works out what a deployment needs to know about each service, beyond its options."""
+
+from __future__ import annotations
+
+import functools
+from typing import Any
+
+from ..deploy.desired import Step
+from .mounts import is_plain_volume, ties_to_a_host
+from .nodes import Node
+from .order import links_of
+
+_KEYS = {
+    "CapabilityAdd": "cap_add",
+    "CapabilityDrop": "cap_drop",
+    "Configs": "configs",
+    "Dir": "working_dir",
+    "GenericResources": "deploy.resources",
+    "Healthcheck": "healthcheck",
+    "Hostname": "hostname",
+    "Hosts": "extra_hosts",
+    "Image": "image",
+    "Labels": "deploy.labels labels links",
+    "LogDriver": "logging",
+    "Mode": "deploy.mode deploy.replicas scale",
+    "Mounts": "volumes tmpfs",
+    "Networks": "networks network_mode",
+    "OomScoreAdj": "oom_score_adj",
+    "Placement": "deploy.placement",
+    "Ports": "ports",
+    "Privileges": "security_opt",
+    "Resources": "deploy.resources cpus mem_limit mem_reservation",
+    "Secrets": "secrets",
+    "StopSignal": "stop_signal",
+    "Sysctls": "sysctls",
+    "Ulimits": "ulimits",
+    **{f"swarm.task.{key}": key for key in ("depends_on", "devices", "gpus", "ipc", "pid", "privileged", "runtime")},
+}
+"""For each field or label of a spec that the cluster may refuse, the keys that set it."""
+
+
+def step_of(service: Node, params: dict[str, Any], after: dict[str, str], build: str | None, local: list[str]) -> Step:
+    """`local` is from one_machine.py."""
+    is_placed = bool(params["placement"]["constraints"]) or params.get("mode", "").startswith("global")
+    plain = [mount["source"] for mount in params["mounts"] if is_plain_volume(mount)]
+    fixed = [mount for mount in params["mounts"] if ties_to_a_host(mount) and not is_plain_volume(mount)]
+    tied = bool(params.get("devices") or fixed or set(local) - set(plain))
+    return Step(
+        after=after,
+        build=build,
+        pull=service.get("pull_policy", "").startswith(("always", "daily", "weekly", "every_", "refresh")),
+        links=links_of(service),
+        stays=not is_placed and (tied or bool(plain)),
+        tied=tied and not is_placed,
+        volumes=plain,
+        # The project's own have the stack's label.
+        external=[mount["source"] for mount in params["mounts"] if is_plain_volume(mount) and "labels" not in mount],
+        local=local,
+        addressed_ports=[item.get("target") for item in service["ports"] if item.get("host_ip")],
+        places=_places(service),
+    )
+
+
+def _places(service: Node) -> dict[str, str]:
+    """If several keys set a field, the service's own line stands for it."""
+    found = {"": service.says("")}
+    for part, keys in _KEYS.items():
+        nodes = [functools.reduce(Node.__getitem__, key.split("."), service) for key in keys.split()]
+        if len(written := list(filter(None, nodes))) == 1:
+            found[part] = written[0].says("")
+    labels = (*service["labels"].items(), *service["deploy"]["labels"].items())
+    found |= {name: node.says("") for name, node in labels if name.startswith(("swarm.", "com.docker."))}
+    return found

@@ -1,0 +1,187 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Substitutes variables, and parses the files that define them."""
+
+from __future__ import annotations
+
+import re
+from collections import ChainMap
+from collections.abc import Callable, Iterator, Mapping
+
+from ..deploy.desired import VALUE_EDGE, Blank
+from .nodes import ComposeError, Findings
+from .yaml_text import DEEPEST, MOST_CHARACTERS, decode
+
+_VARIABLE = re.compile(
+    r"\$(?:(?P<escaped>\$)|(?P<named>[_a-zA-Z][_a-zA-Z0-9]*)|"
+    r"\{(?:(?P<braced>[_a-zA-Z][_a-zA-Z0-9]*)(?:\}|(?P<operator>:?[-?+])(?=[^}]*\})))?)"
+)
+_REFERENCE = re.compile(r"\$(?:\$|(\w+)|\{(\w+)(?:(:?-)([^${}]*))?\})", re.ASCII)
+_MOST_BLANKS, _AROUND_BLANKS = 20, 200  # in one value; characters
+_ENTRY = re.compile(r"(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*(?:(?P<sign>[=:])[^\S\n]*|(?=\n|\Z))")
+_SKIPPED = re.compile(r"(?:\s+|#.*)*")
+_QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*){quote}", re.DOTALL) for quote in "'\""}
+_ESCAPES = {
+    "n": "\n",
+    "r": "\r",
+    "t": "\t",
+    "a": "\a",
+    "b": "\b",
+    "f": "\f",
+    "v": "\v",
+    "\\": "\\",
+    '"': '"',
+    "$": "$$",
+}
+
+Unset = Callable[[str], None]
+"""Gets the name of a variable that is used but has no value."""
+
+
+def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int = 0) -> str:
+    """Substitute $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message} and ${NAME:+other}. Raises ValueError."""
+    if depth > DEEPEST:
+        raise ValueError(f"variables are nested deeper than the limit of {DEEPEST} levels")
+    result, position = "", 0
+    while match := _VARIABLE.search(text, position):
+        result += text[position : match.start()]
+        name, operator, position, word = match["named"] or match["braced"], match["operator"] or "", match.end(), ""
+        if match["escaped"]:
+            result += "$"
+            continue
+        if name is None:
+            raise ValueError("${ must be followed by a name and }; write $$ for a dollar sign")
+        if operator:
+            end = _closing_brace(text, position)
+            word, position = text[position:end], end + 1
+        value = variables.get(name)
+        missing = value is None or (operator.startswith(":") and not value)
+        if operator.endswith("?") and missing:
+            raise ValueError(f"{name} is not set: {substitute(word, variables, unset, depth + 1) or 'it is required'}")
+        if operator.endswith("-" if missing else "+"):
+            value = substitute(word, variables, unset, depth + 1)
+        elif missing and not operator:
+            unset(name)
+        result += value or ""
+        if len(result) > MOST_CHARACTERS:
+            raise ValueError(f"with its variables, the value exceeds the limit of {MOST_CHARACTERS >> 20} MiB")
+    return result + text[position:]
+
+
+def references_in(text: str) -> set[str]:
+    """The names that a text asks for."""
+    return {match["named"] or match["braced"] for match in _VARIABLE.finditer(text)} - {None}
+
+
+def blanks_in(text: str, variables: Mapping[str, str], place: str) -> list[Blank]:
+    """Where a variable gives nothing to a text that `substitute` has accepted."""
+
+    def marked(reference: re.Match[str]) -> str:
+        name = reference[1] or reference[2]
+        if not name or not name.isidentifier():
+            return reference[0]
+        if variables.get(name):
+            return f"{VALUE_EDGE}{reference[0]}{VALUE_EDGE}"
+        default = "" if reference[3] == "-" and name in variables else reference[4] or ""
+        return f"\0{name}={default}\0"
+
+    template = _REFERENCE.sub(marked, text)
+    pieces = substitute(template, variables, lambda _name: None).split("\0") if template != text else []
+    texts = pieces[::2]
+    marks = [(index, *mark.partition("=")[::2]) for index, mark in enumerate(pieces[1::2], 1)]
+    defaults = ["", *(f"{VALUE_EDGE}{default}{VALUE_EDGE}" for _index, _name, default in marks)]
+    filled = [default + text for default, text in zip(defaults, texts, strict=False)]
+    marks.sort(key=lambda mark: bool(mark[2]))  # those without a default matter more
+    return [
+        Blank(
+            place=place,
+            name=name,
+            default=default,
+            before="".join(filled[:index])[-_AROUND_BLANKS:],
+            after="".join([default, texts[index], *filled[index + 1 :]])[:_AROUND_BLANKS],
+        )
+        for index, name, default in marks[:_MOST_BLANKS]
+    ]
+
+
+def _closing_brace(text: str, start: int) -> int:
+    """The index of the brace that closes the one before `start`. If braces are unbalanced, the next closing brace."""
+    depth = 1
+    for index in range(start, len(text)):
+        depth += {"{": 1, "}": -1}.get(text[index], 0)
+        if not depth:
+            return index
+    return text.index("}", start)
+
+
+def raw_env_file(data: bytes, file: str, variables: Mapping[str, str]) -> dict[str, str]:
+    """Parse an env file as `docker run` and `docker stack deploy` do: quotes and $ are part of the value."""
+    found = {}
+    for line in decode(data, file).split("\n"):
+        name, sign, value = re.sub(r"^export\s+", "", line.strip()).partition("=")
+        name = name.rstrip()
+        if name and not name.startswith("#") and (sign or name in variables):
+            found[name] = value if sign else variables[name]
+    return found
+
+
+def env_file(
+    data: bytes, file: str, variables: Mapping[str, str], findings: Findings, below: Mapping[str, str] | None = None
+) -> dict[str, str]:
+    """Parse an env file as Compose does, with quotes, comments and variables. Errors never quote a value.
+
+    A value may refer to `variables`, to earlier lines and to `below`, in this order."""
+    found: dict[str, str] = {}
+    known = ChainMap(dict(variables), found, dict(below or {}))
+    for line, name, template in entries_of(data, file):
+        if template is None:
+            found.update({name: variables[name]} if name in variables else {})
+            continue
+        unset: list[str] = []
+        try:
+            value = substitute(template, known, unset.append)
+            findings.blanks += blanks_in(template, known, f"{file}:{line}: {name}")
+        except ValueError as error:
+            raise ComposeError(f"{file}:{line}: {name}: {error}") from None
+        found[name] = value
+        findings.warnings += [
+            f"{file}:{line}: the variable {it} is not set and counts as empty; write $$ for a $" for it in unset
+        ]
+    return found
+
+
+def entries_of(data: bytes, file: str) -> Iterator[tuple[int, str, str | None]]:
+    """The line and name of each entry of an env file, and its value before `substitute`. None: it has no sign."""
+    text = decode(data, file)
+    position, line, counted = 0, 1, 0
+    while (position := _after_comments(text, position)) < len(text):
+        line, counted = line + text.count("\n", counted, position), position
+        entry = _ENTRY.match(text, position)
+        if entry is None:
+            raise ComposeError(f"{file}:{line}: the line is not NAME=VALUE")
+        try:
+            template, position = _template(text, entry.end()) if entry["sign"] else (None, entry.end())
+        except ValueError as error:
+            raise ComposeError(f"{file}:{line}: {entry['name']}: {error}") from None
+        yield line, entry["name"], template
+
+
+def _after_comments(text: str, position: int) -> int:
+    skipped = _SKIPPED.match(text, position)
+    return skipped.end() if skipped else position
+
+
+def _template(text: str, start: int) -> tuple[str, int]:
+    """Return the value that starts at `start`, and where it ends."""
+    quote = text[start : start + 1]
+    if quote not in _QUOTED:
+        end = len(text) if (end := text.find("\n", start)) < 0 else end
+        return text[start:end].partition(" #")[0].rstrip(), end
+    quoted = _QUOTED[quote].match(text, start)
+    if quoted is None:
+        raise ValueError(f"the closing {quote} is missing")
+    if quote == "'":
+        return quoted[1].replace("\\'", "'").replace("$", "$$"), quoted.end()
+    unescaped = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted[1])
+    return unescaped, quoted.end()

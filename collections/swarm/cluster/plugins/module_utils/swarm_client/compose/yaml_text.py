@@ -1,0 +1,160 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Parses YAML into nodes, with the scalar types of Docker's parser.
+
+That is YAML 1.2: `25:25`, `yes` and `off` are strings. As in Docker, 0440 is still octal and `<<` merges mappings.
+PyYAML's own loader implements YAML 1.1, so only its parser is used.
+"""
+
+from __future__ import annotations
+
+import codecs
+import itertools
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from typing import Any
+
+import yaml
+
+from .nodes import OVERRIDE, RESET, ComposeError, Node
+
+MOST_VALUES = 200_000
+"""Limit for one file after its aliases are expanded. A large real file has a few thousand."""
+MOST_CHARACTERS = 32 * 2**20
+DEEPEST = 64
+
+_WORDS = {
+    **dict.fromkeys(("", "~", "null", "Null", "NULL")),
+    **dict.fromkeys(("true", "True", "TRUE"), True),
+    **dict.fromkeys(("false", "False", "FALSE"), False),
+}
+_INTEGER = re.compile(r"[-+]?(0[xX][0-9a-fA-F]+|0[oO]?[0-7]+|0[bB][01]+|0|[1-9][0-9]{0,19})")
+_FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
+_STANDARD = "tag:yaml.org,2002:"
+
+
+def decode(data: bytes, file: str) -> str:
+    """Decode a text file as editors save it: UTF-8 or UTF-16, with or without a byte order mark, any line ends."""
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise ComposeError(f"{file}:{line}: the text is not UTF-8; save the file as UTF-8") from None
+    if "\0" in text:
+        raise ComposeError(f"{file}: the file contains zero bytes; save it as UTF-8")
+    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+
+
+def scalar(text: str) -> Any:
+    """Return the value of an unquoted scalar."""
+    if text in _WORDS:
+        return _WORDS[text]
+    digits = text.replace("_", "") if text[0] in "+-0123456789" else text
+    if _INTEGER.fullmatch(digits):
+        return int(digits, 8 if re.fullmatch(r"[-+]?0[0-7]+", digits) else 0)
+    if _FLOAT.fullmatch(digits) and abs(float(digits)) != float("inf"):
+        return float(digits)
+    return text
+
+
+def parse(data: bytes, file: str, repeated: Callable[[Node, str], None]) -> list[Node]:
+    """Return the documents of a file. `repeated` gets each key that a mapping has twice. Raises ComposeError."""
+    text = decode(data, file)
+    events = yaml.parse(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+    try:
+        return _Builder(iter(events), file, repeated).documents()
+    except yaml.MarkedYAMLError as error:
+        line = error.problem_mark.line + 1 if error.problem_mark else 1
+        start = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
+        raise ComposeError(f"{file}:{line}: invalid YAML: {error.problem}{start}{_hint(text, line)}") from None
+    except yaml.YAMLError as error:
+        raise ComposeError(f"{file}: invalid YAML: {' '.join(str(error).split())}") from None
+
+
+def _hint(text: str, line: int) -> str:
+    """Name a character near a syntax error that looks like a space."""
+    near = text.split("\n")[max(line - 2, 0) : line]
+    if any(re.match(r" *\t", one) for one in near):
+        return "; indent with spaces, not tabs"
+    return "; replace the no-break space near it with a space" if any("\xa0" in one for one in near) else ""
+
+
+class _Builder:
+    """Builds nodes from parser events. It counts what aliases stand for, without copying it."""
+
+    def __init__(self, events: Iterator[Any], file: str, repeated: Callable[[Node, str], None]) -> None:
+        self._events, self._file, self._repeated = events, file, repeated
+        self._anchors: dict[str, tuple[Node, int, int]] = {}
+        self._values = self._characters = 0
+
+    def documents(self) -> list[Node]:
+        return [self._node(event, "", 0) for event in self._events if isinstance(event, yaml.NodeEvent)]
+
+    def _node(self, event: Any, key: str, depth: int) -> Node:
+        here = Node(None, self._file, event.start_mark.line + 1, key)
+        if depth > DEEPEST:
+            raise replace(here, key="").error(f"the nesting is deeper than the limit of {DEEPEST} levels")
+        if isinstance(event, yaml.AliasEvent):
+            if event.anchor not in self._anchors:
+                raise here.error(f"*{event.anchor} needs an anchor &{event.anchor} that ends before it")
+            node, values, characters = self._anchors[event.anchor]
+            self._count(here, values, characters)
+            return node
+        values, characters = self._values, self._characters
+        self._count(here, 1, len(getattr(event, "value", "")))
+        node = self._content(event, here, depth)
+        if event.anchor:
+            self._anchors[event.anchor] = node, self._values - values, self._characters - characters
+        return node
+
+    def _count(self, here: Node, values: int, characters: int) -> None:
+        self._values += values
+        self._characters += characters
+        if self._values > MOST_VALUES or self._characters > MOST_CHARACTERS:
+            limits = f"{MOST_VALUES:,} values or {MOST_CHARACTERS >> 20} MiB"
+            raise here.error(f"with its aliases expanded, the file exceeds the limit of {limits}")
+
+    def _content(self, event: Any, here: Node, depth: int) -> Node:
+        tag = event.tag or ""
+        if tag in (RESET, OVERRIDE):
+            here = replace(here, tag=tag)
+        elif tag not in ("", "!") and not tag.startswith(_STANDARD):
+            raise here.error(f"unknown tag {tag}; put the value in quotes, or use {RESET} or {OVERRIDE}")
+        if isinstance(event, yaml.ScalarEvent):
+            typed = (not event.style and tag not in ("!", f"{_STANDARD}str")) or tag.endswith((":int", ":bool"))
+            return replace(here, value=scalar(event.value) if typed else event.value, text=event.value)
+        if isinstance(event, yaml.SequenceStartEvent):
+            return here.holding([self._node(item, here.key, depth + 1) for item in self._until_end()])
+        return here.holding(self._mapping(here, depth))
+
+    def _until_end(self) -> Iterator[Any]:
+        return itertools.takewhile(lambda event: not isinstance(event, yaml.CollectionEndEvent), self._events)
+
+    def _mapping(self, here: Node, depth: int) -> dict[str, Node]:
+        own: dict[str, Node] = {}
+        merged: dict[str, Node] = {}
+        for event in self._until_end():
+            name = self._node(event, here.key, depth + 1)
+            if isinstance(name.value, (dict, list)):
+                raise name.error("a key must be a name; put a value that starts with {{ in quotes")
+            value = replace(self._node(next(self._events), here.below(name.text), depth + 1), line=name.line)
+            if name.text == "<<":
+                merged.update(_merged(value))
+                continue
+            if name.text in own:
+                self._repeated(value, f"the key is repeated, so its value in line {own[name.text].line} would be lost")
+            own[name.text] = value
+        return {**merged, **own}
+
+
+def _merged(value: Node) -> dict[str, Node]:
+    """Return the entries that `<<` adds. Of several mappings, the first one wins."""
+    entries: dict[str, Node] = {}
+    for source in reversed(value.value if isinstance(value.value, list) else [value]):
+        if not isinstance(source.value, dict):
+            raise value.error("only mappings can be merged")
+        entries.update(source.value)
+    return entries

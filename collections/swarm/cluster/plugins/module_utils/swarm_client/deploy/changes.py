@@ -1,0 +1,137 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""A plan, and the changes that it consists of. They are values: applying.py carries them out, and others show them."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+
+from ..resources.blobs import Wanted
+from .desired import Json, ProjectFolder
+
+
+@dataclass(frozen=True)
+class BuildImage:
+    """`folder` is set if the image only carries that folder's files. One that `is_taken` is only sent."""
+
+    digest: str
+    tags: list[str]
+    folder: str
+    is_taken: bool = False
+
+
+@dataclass(frozen=True)
+class CreateNetwork:
+    """`settings` are those of `request` that the file gives, under the names of swarm_network's options."""
+
+    name: str
+    request: Json
+    settings: Json
+    place: str
+
+
+@dataclass(frozen=True)
+class CreateBlob:
+    """A new version of a secret or config. It `replaces` an unused one that has its name."""
+
+    kind: str
+    name: str
+    wanted: Wanted = field(repr=False)
+    place: str
+    replaces: Json | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True)
+class RelabelBlob:
+    """New labels for a secret or config."""
+
+    kind: str
+    name: str
+    found: Json
+    labels: Json
+
+
+@dataclass(frozen=True)
+class Revive:
+    """Brings back a removed secret or config that a kept deployment has."""
+
+    kind: str
+    name: str
+    id: str
+
+
+class Repeat(enum.Enum):
+    """Why a service gets new tasks, whether or not its spec changes."""
+
+    PAUSED = enum.auto()
+    FAILED = enum.auto()
+    STOPPED = enum.auto()
+    NEW_DATA = enum.auto()
+
+
+@dataclass(frozen=True)
+class DeclareService:
+    """Creates a service, or updates `current`. `before` and `after` have the options that change.
+
+    `spec` has no ids for the objects that the same plan creates."""
+
+    short: str
+    name: str
+    spec: Json = field(repr=False)
+    current: Json | None = field(repr=False)
+    before: Json = field(repr=False)
+    after: Json = field(repr=False)
+    repeat: Repeat | None = None
+    shares_routes: bool = field(default=False, compare=False)  # another service of the stack gives them up later
+
+
+@dataclass(frozen=True)
+class BackUp:
+    """Backs up the volumes of the service `short` just before the first of the services in `before` changes.
+
+    `repository` is "" if that service gets its new labels only afterwards."""
+
+    short: str
+    volumes: tuple[str, ...]
+    before: tuple[str, ...]
+    repository: str
+
+
+@dataclass(frozen=True)
+class Remove:
+    """Removes an object after the rollout. A service with `successors` ends before the first of them starts."""
+
+    kind: str
+    name: str
+    found: Json = field(repr=False)
+    successors: tuple[str, ...] = ()
+    leaves_data: bool = False  # a successor writes to the same data
+
+
+# ansible-test checks the syntax for older Pythons than hosts may have.
+# pylint: disable-next=unsupported-binary-operation
+Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | Revive | DeclareService | BackUp | Remove
+
+
+@dataclass
+class Plan:
+    """The changes in their order, and what the user must know. A plan with `refusals` is never applied."""
+
+    changes: list[Change] = field(default_factory=list)
+    needs: dict[str, dict[str, str]] = field(default_factory=dict)  # each service in order, with what it waits for
+    volumes: set[str] = field(default_factory=set)  # the managed ones
+    adoptions: dict[str, str] = field(default_factory=dict)  # the host of each volume that becomes managed
+    new_data: list[ProjectFolder] = field(default_factory=list)
+    kept_folders: list[Json] = field(default_factory=list)
+    unread: list[str] = field(default_factory=list)  # services whose image no host has
+    notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+    confidential: dict[str, str] = field(default_factory=dict, repr=False)  # stored values to keep out of quoted logs
+
+    @property
+    def services(self) -> dict[str, DeclareService]:
+        """The services that change, by their names in the file."""
+        return {change.short: change for change in self.changes if isinstance(change, DeclareService)}

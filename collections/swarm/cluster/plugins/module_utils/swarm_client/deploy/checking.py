@@ -1,0 +1,78 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Asks the cluster whether it would accept a plan. Its rules are written once, in the agent."""
+
+from __future__ import annotations
+
+import base64
+import shlex
+from collections.abc import Callable
+
+from ..api.caller import key_of
+from ..api.client import ApiError, Client
+from ..resources.routes import route_list
+from ..rules.label_rules import IGNORED
+from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove, Revive
+from .desired import Desired, Json
+from .plan.objects import missing_externals
+from .state import State
+
+
+def refusals_of(client: Client, plan: Plan, at: Callable[[str, str, str], str]) -> list[str]:
+    """What the cluster or its engines would refuse, worded by `Desired.at`. Older agents cannot tell.
+
+    Adds the cluster's warnings to the plan. Their words are those of the real change, so a frontend shows each once."""
+    asked = [(change, proposal) for change in plan.changes if (proposal := _proposal(change))]
+    request = {"Changes": [proposal for _change, proposal in asked]}
+    try:
+        found = client.post("/swarm-agent/v1/validate", request, warnings="1") if asked else []
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return []
+    warnings = [it["Message"] for it in found if it.get("Warning")]
+    plan.warnings += [text for text in warnings if not text.startswith(IGNORED)]  # the reader names these with lines
+    refused = [(asked[it["Change"]][0], it["Part"], it["Message"]) for it in found if not it.get("Warning")]
+    objects = [f"{it.place}: {text}" for it, _part, text in refused if isinstance(it, CreateNetwork | CreateBlob)]
+    objects += [f"{it.kind} {it.name}: {text}" for it, _part, text in refused if isinstance(it, Revive)]
+    # A refused object is missing for its services, which is no news.
+    return objects or [at(it.short, part, text) for it, part, text in refused if isinstance(it, DeclareService)]
+
+
+def hidden_externals(client: Client, desired: Desired, state: State) -> list[str]:
+    """An access key cannot tell an object that is missing from one that it may not see."""
+    missing = list(missing_externals(desired, state))
+    if not missing or not state.manager or not key_of(client):
+        return []
+    return [
+        f"{place}: if {kind} {name} exists, it is not of stack {desired.name}. An administrator can allow it for this "
+        f"key with --allow {shlex.quote(f'{kind}={name}')}"
+        for place, kind, name in missing
+    ]
+
+
+def route_warnings(client: Client, plan: Plan, unchanged: set[str]) -> list[str]:
+    """What a deployment would report at its end about the routes of these services. A change may cure problems."""
+    urls: dict[str, str] = {}
+    for route in (it for it in route_list(client)["Routes"] if it["ServiceName"] in unchanged):
+        for text in (*(() if plan.changes else route["Problems"]), *route["Warnings"]):
+            urls.setdefault(text, f"https://{route['Host']}{route['Path'] or '/'}")
+    return [f"{url}: {text}" for text, url in urls.items()]
+
+
+def _proposal(change: Change) -> Json | None:
+    match change:
+        case CreateNetwork():
+            return {"Network": change.request}
+        case CreateBlob(replaces=None):
+            # The cluster reads certificates and keys in secrets. It never reads a config.
+            data = base64.b64encode(change.wanted.data if change.kind == "secret" else b" ").decode()
+            return {change.kind.capitalize(): {"Name": change.name, "Labels": change.wanted.labels, "Data": data}}
+        case Revive():
+            return {"Revive": {"Kind": change.kind, "ID": change.id, "Name": change.name}}
+        case DeclareService():
+            return {"Service": change.spec}
+        case Remove("service"):
+            return {"RemoveService": change.found["ID"]}
+    return None

@@ -1,0 +1,129 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Finds what a service would share with a service of another stack: a name on a network, or a path that both write.
+
+That is what staging gets from production's files. It is refused only while it is new, so that stacks stay updatable.
+No I/O.
+"""
+
+from __future__ import annotations
+
+import os
+
+from ...resources.patch import labels_of, read
+from ...resources.stack import NAMESPACE
+from ...resources.stack_successors import is_of_the_system
+from ..changes import Plan
+from ..data.storage import named_host
+from ..desired import RUN_OF, Desired, Json, Options
+from ..state import State, mounts_in
+
+
+def review(desired: Desired, state: State, options: Options, plan: Plan) -> None:
+    """Add the refusals and warnings to a finished plan."""
+    others = [
+        service["Spec"]
+        for service in state.all_services
+        if labels_of(service).get(NAMESPACE, desired.name) != desired.name and RUN_OF not in labels_of(service)
+    ]
+    changes = plan.services
+    specs = {short: changes[short].spec if short in changes else state.spec(short) or {} for short in desired.services}
+    for name, entry in {entry["name"]: entry for entry in desired.networks.values()}.items():
+        if name in state.networks:
+            _review_network(entry, specs, others, desired, state, plan)
+    for short, spec in specs.items():
+        _review_paths(short, spec, others, desired, state, options, plan)
+
+
+def unseen(desired: Desired, state: State, plan: Plan) -> list[str]:
+    """What `review` could not check if the client has an access key, which sees no other stack's services."""
+    foreign = {name: network for name, network in state.networks.items() if not state.is_own(network)}
+    found = []
+    for short, change in plan.services.items():
+        before = state.spec(short)
+        for name, network in foreign.items():
+            if new := _aliases(change.spec, network) - _aliases(before, network):
+                text = f"an access key cannot check whether another stack has the name {min(new)} on network {name}"
+                found.append(desired.at(short, "Networks", text))
+        for _server, path, _target in sorted(_written(change.spec) - _written(before)):
+            text = f"an access key cannot check whether another stack writes to {path}"
+            found.append(desired.at(short, "Mounts", text))
+    return found
+
+
+def _review_network(
+    entry: Json, specs: dict[str, Json], others: list[Json], desired: Desired, state: State, plan: Plan
+) -> None:
+    name, network = entry["name"], state.networks[entry["name"]]
+    owner = labels_of(network).get(NAMESPACE, desired.name)
+    is_borrowed = owner != desired.name and not entry["external"] and not desired.stack_file
+    if is_borrowed and not any(_aliases(state.spec(short), network) for short in specs):
+        plan.notes.append(f"Network {name} belongs to stack {owner}. This stack joins it.")
+    for short, spec in specs.items():
+        aliases = _aliases(spec, network)
+        rivals = {other["Name"]: common for other in others if (common := aliases & _aliases(other, network))}
+        if not rivals:
+            continue
+        shared, services = set().union(*rivals.values()), ", ".join(sorted(rivals))
+        if is_borrowed and (new := shared - _aliases(state.spec(short), network)):
+            text = (
+                f"on network {name}, the name {min(new)} would also mean service {services}, and clients would reach "
+                f"either. Give the network another name. To join it all the same, declare it with external: true."
+            )
+            plan.refusals.append(desired.at(short, "Networks", text))
+        else:
+            text = (
+                f"on network {name}, the name {min(shared)} also means service {services}. Clients there reach either, "
+                f"unless they use the name {desired.full(short)}."
+            )
+            plan.warnings.append(desired.at(short, "Networks", text))
+
+
+def _aliases(spec: Json | None, network: Json) -> set[str]:
+    joined = [it for it in read(spec, "TaskTemplate.Networks") or [] if it.get("Target") == network["Id"]]
+    return {alias for it in joined for alias in it.get("Aliases") or []}
+
+
+def _review_paths(
+    short: str, spec: Json, others: list[Json], desired: Desired, state: State, options: Options, plan: Plan
+) -> None:
+    """Different programs often share a folder on purpose, so they get one warning. A service of the same name is
+    most likely the same program."""
+    written, before = _written(spec), _written(state.spec(short))
+    for other in others if written else ():
+        is_twin = other["Name"] == f"{labels_of(other)[NAMESPACE]}_{short}"
+        is_apart = len({_host(spec), _host(other)} - {""}) > 1
+        for place in sorted(written & _written(other)):
+            server, path, _target = place
+            if (is_apart and not server) or (place in before and not is_twin):
+                continue
+            if is_twin and place not in before and not options.take_over and not desired.stack_file:
+                text = (
+                    f"it would write to {path}, as service {other['Name']} does. Give it another path. If both should "
+                    f"write there, deploy once with --take-over (take_over in Ansible)."
+                )
+                plan.refusals.append(desired.at(short, "Mounts", text))
+            else:
+                plan.warnings.append(
+                    desired.at(short, "Mounts", f"it writes to {path}, as service {other['Name']} does")
+                )
+
+
+def _host(spec: Json) -> str:
+    return named_host(read(spec, "TaskTemplate.Placement.Constraints"))
+
+
+def _written(spec: Json | None) -> set[tuple[str, str, str]]:
+    """The server, the path and the target of each writable mount of a path. The server is "" for the task's host."""
+    found = set()
+    for mount in (it for it in mounts_in(spec) if not it.get("ReadOnly")):
+        options = read(mount, "VolumeOptions.DriverConfig.Options") or {}
+        path = mount.get("Source", "") if mount.get("Type") == "bind" else options.get("device", "")
+        if "/" not in path or is_of_the_system(path) or "{{" in path:
+            continue
+        addresses = [word for word in options.get("o", "").split(",") if word.startswith("addr=")]
+        server = "".join(addresses) or ("" if path.startswith("/") and not path.startswith("//") else path)
+        subpath = read(mount, "VolumeOptions.Subpath") or ""
+        found.add((server, os.path.normpath(os.path.join(path, subpath)), mount["Target"].rstrip("/")))
+    return found

@@ -1,0 +1,106 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Keeps a deployment away from what belongs to another project or another stack. No I/O."""
+
+from __future__ import annotations
+
+import re
+
+from ...resources import repositories, volumes
+from ...resources.patch import labels_of, read
+from ...resources.stack import NAMESPACE
+from ..changes import Plan
+from ..desired import Desired, Json, Options
+from ..state import State, mounts_in
+
+_SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
+_UNIQUE = re.compile(r"\.Service\.|\.Task\.(ID|Name)")  # templates that give each stack other names
+
+
+def is_declared(mount: Json) -> bool:
+    """Whether a translated mount is a named volume that the project defines. An external one has no labels."""
+    return mount["type"] == "volume" and bool(mount.get("source")) and "labels" in mount
+
+
+def review(desired: Desired, state: State, options: Options, plan: Plan) -> None:
+    """Add the refusals."""
+    if mismatch := repositories.mismatch(desired.name, options.origin, state.history):
+        if options.take_over:
+            is_forgotten = not repositories.is_known(repositories.to_remember(options.origin, state.history))
+            then = " From now on, the stack accepts files from anywhere." if is_forgotten else ""
+            plan.warnings.append(f"{mismatch}. They take over its services and its data.{then}")
+        elif options.origin.get("GitError"):
+            plan.refusals.append(mismatch)
+        else:
+            plan.refusals.append(
+                f"{mismatch}. Give this project another name. If it should replace the stack's services and get "
+                f"their data, deploy with --take-over (take_over in Ansible)."
+            )
+    elif error := options.origin.get("GitError"):
+        plan.warnings.append(f"the history will lack the repository and the commit, because {error}")
+    elif commit := repositories.unknown_commit(options.origin, state.history):
+        plan.warnings.append(
+            f"stack {desired.name} was deployed from commit {commit}, which these files do not descend from. If it is "
+            f"another project's stack, give this project another name."
+        )
+    review_objects(desired, state, plan, options)
+
+
+def review_objects(desired: Desired, state: State, plan: Plan, options: Options) -> None:
+    """Add the refusals for other stacks' services and volumes."""
+    for short, given in desired.services.items():
+        if (stack := labels_of(state.service(short) or {}).get(NAMESPACE, desired.name)) != desired.name:
+            text = f"service {desired.full(short)} belongs to stack {stack}; rename the service or the project"
+            plan.refusals.append(desired.at(short, "", text))
+        for name in dict.fromkeys(mount["source"] for mount in given["mounts"] if is_declared(mount)):
+            if not _UNIQUE.search(name):
+                _review_volume(short, name, desired, state, options, plan)
+
+
+def _review_volume(short: str, name: str, desired: Desired, state: State, options: Options, plan: Plan) -> None:
+    """A volume whose creator has left it may have been taken over, so the stacks that use it now count too."""
+    creator = _owner_of(name, state)
+    others = [service for service in state.all_services if _definers(service, name) - {desired.name}]
+    users = {stack for service in others for stack in _definers(service, name)}
+    is_mounted = any(_mounts_of(service, name) for service in state.services.values())
+    was_mounted = any(_definers(service, name) for service in state.departed.values())
+    only_guests = all(labels_of(service).get(volumes.LABEL) == volumes.SHARED for service in others)
+    if (creator == desired.name and (is_mounted or only_guests)) or (not users and (is_mounted or was_mounted)):
+        return
+    owner = min(users) if users and creator not in users else creator
+    fact = f"volume {name} belongs to stack {owner}"
+    advice = "Give it another name to get a volume of this stack. To use the same data, declare it with external: true."
+    is_shared = desired.services[short]["labels"].get(volumes.LABEL) == volumes.SHARED
+    if users and (is_shared or is_mounted):  # a stack that has it already stays updatable
+        plan.warnings.append(desired.at(short, "Mounts", f"{fact}, and both stacks use its data. {advice}"))
+    elif users:
+        plan.refusals.append(desired.at(short, "Mounts", f"{fact}. {advice}"))
+    elif options.uses_key and not is_shared and creator != desired.name:
+        text = f"{fact}, and an access key cannot see whether that stack still uses it. {advice}"
+        plan.refusals.append(desired.at(short, "Mounts", text))
+    elif is_shared or options.take_over:
+        plan.warnings.append(desired.at(short, "Mounts", f"{fact}. This stack gets its data."))
+    else:
+        renamed = "If this stack replaces that one, deploy once with --take-over (take_over in Ansible)."
+        plan.refusals.append(desired.at(short, "Mounts", f"{fact}. {advice} {renamed}"))
+
+
+def _mounts_of(service: Json, name: str) -> list[Json]:
+    return [it for it in mounts_in(service["Spec"]) if _SLOT.sub("1", it.get("Source", "")) == _SLOT.sub("1", name)]
+
+
+def _definers(service: Json, name: str) -> set[str]:
+    """The stack of a service that mounts the volume, unless the volume is external to it."""
+    labels = [read(mount, "VolumeOptions.Labels") or {} for mount in _mounts_of(service, name)]
+    return {it[NAMESPACE] for it in labels if it.get(NAMESPACE)}
+
+
+def _owner_of(name: str, state: State) -> str:
+    """The stack that created the volume, or else one that defines it. Without any, it is this one."""
+    first = _SLOT.sub("1", name)
+    creator = next((it.get("Stack") for it in state.volumes if it["Name"] == first), state.volume_stacks.get(name))
+    if creator:
+        return str(creator)
+    services = sorted(state.all_services, key=lambda it: it.get("CreatedAt", ""))
+    return next((stack for service in services for stack in _definers(service, name)), state.stack)

@@ -1,0 +1,1 @@
+"""A stack's volumes, mounted folders and backups."""

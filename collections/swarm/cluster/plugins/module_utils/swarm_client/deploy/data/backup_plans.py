@@ -1,0 +1,179 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the backups that the label swarm.backup.before asks for, and finds those that undo a migration. No I/O.
+
+A backup comes just before the first named service changes, so that it lacks as few writes as possible. The labelled
+service is updated first if it can be: a deployment that mends its backup labels must not fail at the old ones.
+"""
+
+from __future__ import annotations
+
+import graphlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from ...resources.patch import labels_of, read
+from ..changes import BackUp, DeclareService, Plan
+from ..desired import Desired, Json
+from ..state import SLOT, State, mounts_in
+from .kept_folders import FOLDER
+from .project_folders import labels_on
+
+BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
+COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
+_SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
+_SCALE = "swarm docker service scale"
+ID = 8  # characters of a backup's id that are shown, as in restic
+
+Needs = dict[str, dict[str, str]]
+
+
+def plan_backups(
+    desired: Desired, state: State, declared: dict[str, DeclareService], needs: Needs, plan: Plan
+) -> tuple[list[BackUp], Needs]:
+    """The backups, and `needs` with the waits that they add."""
+    backups = []
+    for short in (*desired.services, *desired.inactive):
+        spec = declared[short].spec if short in declared else state.spec(short) or {}
+        named = named_before(labels_of(spec))
+        unknown = [name for name in named if name not in (*desired.services, *desired.inactive)]
+        if unknown and short in desired.services:
+            text = f"label {BEFORE}: the project has no service {unknown[0]!r}; it has {', '.join(desired.services)}"
+            plan.refusals.append(desired.at(short, "Labels", text))
+        due = tuple(name for name in named if name in declared and _starts_tasks(declared[name]))
+        if not due:
+            continue
+        ordered = _after(short, due, needs) if short in declared else needs
+        names = _with_data(short, spec, state, plan, is_first=ordered is not None)
+        if not names:
+            plan.notes.append(f"No backup comes before {', '.join(due)}, because {short} has no data yet.")
+        elif ordered is not None:
+            needs = ordered
+            backups.append(BackUp(short, names, due, labels_of(spec).get(REPOSITORY, "")))
+        elif _has_backups(short, names, state):
+            backups.append(BackUp(short, names, due, ""))
+        else:
+            text = (
+                f"volume {names[0]} has data, but gets its backup labels only after {due[0]} has changed. "
+                f"Deploy the backup labels first, without a change of {due[0]}."
+            )
+            plan.refusals.append(desired.at(short, "Labels", text))
+    return backups, needs
+
+
+def add_backups(backups: list[BackUp], plan: Plan) -> None:
+    """Put each before the first of its services."""
+    for backup in backups:
+        first = next(it for short, it in plan.services.items() if short in backup.before)
+        plan.changes.insert(plan.changes.index(first), backup)
+
+
+def named_before(labels: Mapping[str, str]) -> list[str]:
+    """The services before whose change a service with these labels is backed up."""
+    return _listed(labels.get(BEFORE, ""))
+
+
+def _listed(text: str) -> list[str]:
+    return [part.strip() for part in text.split(",") if part.strip()]
+
+
+def _starts_tasks(change: DeclareService) -> bool:
+    """New labels alone bring no new code."""
+    return any(read(change.spec, part) != read(change.current, f"Spec.{part}") for part in ("TaskTemplate", "Mode"))
+
+
+def _after(short: str, due: tuple[str, ...], needs: Needs) -> Needs | None:
+    """`needs` in which the due services wait for this one; None if it waits for one of them, or is one."""
+    trial = needs | {name: needs[name] | {short: "healthy"} for name in due}
+    try:
+        graphlib.TopologicalSorter(trial).prepare()
+    except graphlib.CycleError:
+        return None
+    return trial
+
+
+def _with_data(short: str, spec: Json, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
+    """The service's volumes that its backups cover, unless they are about to begin empty."""
+    managed = {volume["Name"] for volume in state.volumes}
+    names = list(dict.fromkeys(_covered(spec)))
+    if is_first and state.service(short):  # a volume that it gains may take over a container's folder
+        return tuple(name for name in names if name in managed | plan.volumes)
+    return tuple(name for name in names if name in managed | state.unmanaged_data)
+
+
+def _covered(spec: Json) -> Iterator[str]:
+    labels = labels_of(spec)
+    mounts = [it for it in mounts_in(spec) if it.get("Type") == "volume" and it.get("Source")]
+    if targets := _listed(labels.get(_TARGETS, "")):
+        mounts = [it for it in mounts if it["Target"] in targets]
+    elif COMMAND in labels:
+        mounts = [it for it in mounts if FOLDER not in labels_on(it)] or mounts
+    for slot in range(1, (read(spec, "Mode.Replicated.Replicas") or 1) + 1):
+        yield from (SLOT.sub(str(slot), _SERVICE.sub(spec["Name"], it["Source"])) for it in mounts)
+
+
+def _has_backups(short: str, names: tuple[str, ...], state: State) -> bool:
+    """Whether the cluster can back the volumes up as it is now. It remembers the labels of a removed service."""
+    spec = state.spec(short) or read(state.departed.get(state.full(short)), "Spec") or {}
+    managed = {volume["Name"] for volume in state.volumes}
+    return REPOSITORY in labels_of(spec) and managed.issuperset(names)
+
+
+def stack_file_refusals(desired: Desired) -> list[str]:
+    """All services of a stack file change at once."""
+    text = f"label {BEFORE} needs `swarm deploy`, or swarm_stack with mode: compose"
+    labelled = [short for short, given in desired.services.items() if BEFORE in (given.get("labels") or {})]
+    return [f"service {desired.full(short)}: {text}" for short in labelled]
+
+
+def backups_of(entry: Json) -> list[Json]:
+    """The finished backups of a history's entry."""
+    return [it for it in entry.get("Backups") or () if it.get("Snapshot")]
+
+
+def described(backup: Json) -> str:
+    """A finished backup in a sentence."""
+    kind = "dump" if backup["Snapshot"]["Dump"] else "backup"
+    return f"{kind} {backup['Snapshot']['ID'][:ID]} of volume {backup['Volume']}"
+
+
+def way_back(history: list[Json], number: int, volumes: Sequence[Json], services: Mapping[str, Json]) -> list[str]:
+    """Tell how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
+    the managed ones, and `services` those after the rollback, by name."""
+    first: dict[str, tuple[Json, Json]] = {}
+    for entry in (it for it in history if it["Number"] > number):
+        for backup in backups_of(entry):
+            first.setdefault(backup["Volume"], (entry, backup))
+    together: dict[str, list[tuple[Json, Json]]] = {}
+    for entry, backup in first.values():
+        together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))
+    lines = []
+    for members in together.values():
+        for entry, backup in members:
+            moment = f"{backup['Snapshot']['Time'][:10]} {backup['Snapshot']['Time'][11:19]} UTC"
+            lines.append(
+                f"Deployment {entry['Number']} made {described(backup)} before {backup['Before']}, at {moment}."
+            )
+        lines += _steps([backup for _entry, backup in members], volumes, services)
+    return lines
+
+
+def _steps(backups: list[Json], volumes: Sequence[Json], services: Mapping[str, Json]) -> list[str]:
+    """The backups of one job. A restore starts the tasks, so several volumes need their services stopped."""
+    aim = "To return to that data and give up all later changes"
+    arguments = [f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups]
+    if backups[0]["Snapshot"]["Dump"]:
+        return [f"{aim}, load the output of `swarm volume dump {arguments[0]}` into the database after the rollback."]
+    if len(backups) == 1:
+        return [f"{aim}, run `swarm volume restore {arguments[0]}` after the rollback."]
+    names = {it["Volume"] for it in backups}
+    users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})
+    replicas = {user: read(services.get(user), "Spec.Mode.Replicated.Replicas") for user in users}
+    steps = [
+        *(f"{_SCALE} {user}=0" for user, count in replicas.items() if count),
+        *(f"swarm volume restore {it}" for it in arguments),
+        *(f"{_SCALE} {user}={count}" for user, count in replicas.items() if count),
+    ]
+    why = "These volumes belong together, so no task may run until all are restored."
+    return [f"{why} {aim}, run these after the rollback:", *(f"  {step}" for step in steps)]

@@ -1,0 +1,138 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Gives managed volumes to the folders that would be anonymous volumes: `volumes: [/db]` and an image's VOLUME. No I/O.
+
+Compose hands such a volume to the next container, but a task would start with an empty one. A *kept folder* is a mount
+of the volume SERVICE.SLOT.PATH with the label FOLDER. The agents fill it from the anonymous volume of a running task.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from ...resources.patch import read
+from ...resources.stack import NAMESPACE
+from ...resources.volumes import LABEL, MANAGED
+from ..desired import Json
+from ..state import LEVEL
+
+FOLDER = "swarm.volumes.folder"
+SCRATCH = "swarm.volumes.scratch"
+_SLOT = "{{.Task.Slot}}"
+_PLAIN_PATH = re.compile(r"(/[a-zA-Z0-9_-]+)+")
+_LONGEST_PATH = 120
+
+
+def cleaned(path: str) -> str:
+    """A path in a container as the engine understands it."""
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def volume_name(service: str, folder: str, slot: str = _SLOT) -> str:
+    """No two folders get the same name, and a service's name has no dot."""
+    words = ".".join(re.findall(r"[a-zA-Z0-9_-]+", folder[:_LONGEST_PATH]))
+    if len(folder) > _LONGEST_PATH or not _PLAIN_PATH.fullmatch(folder):
+        words += ".." + hashlib.sha256(folder.encode(errors="replace")).hexdigest()[:8]
+    return f"{service}.{slot}.{words}"
+
+
+def _is_anonymous(mount: Json) -> bool:
+    return mount["type"] == "volume" and not mount.get("source") and not mount.get("readonly")
+
+
+@dataclass(frozen=True)
+class Folders:
+    """One service's folders without a named volume. `kept`: those for which its present spec has a volume."""
+
+    service: str
+    params: Json
+    paths: tuple[str, ...]
+    kept: frozenset[str]
+    replicas: int
+
+    @classmethod
+    def of(cls, service: str, params: Json, current: Json | None, declared: Iterable[str] | None) -> Folders:
+        """`declared` are the image's folders. While they are unknown, the service keeps what it keeps."""
+        mounts = read(current, "TaskTemplate.ContainerSpec.Mounts") or []
+        kept = frozenset(it["Target"] for it in mounts if FOLDER in (read(it, "VolumeOptions.Labels") or {}))
+        listed = [mount["target"] for mount in params["mounts"] if _is_anonymous(mount)]
+        scratch = [word.strip() for word in params["labels"].get(SCRATCH, "").split(",") if word.strip()]
+        others = [*(mount["target"] for mount in params["mounts"] if not _is_anonymous(mount)), *scratch]
+        paths = {*map(cleaned, listed), *map(cleaned, kept if declared is None else declared)}
+        paths = paths.difference(map(cleaned, others)) if may_have_data(params) else set()
+        return cls(service, params, tuple(sorted(paths)), kept, params.get("replicas") or 1)
+
+    @property
+    def names(self) -> list[str]:
+        """The volumes that it would get."""
+        return [volume_name(self.service, path) for path in self.paths]
+
+    def obstacle(self, level: int, is_managed: bool) -> str:
+        """Why its folders get no volumes; "" if they do. `is_managed`: whether its named volumes are."""
+        if self.params["mode"] != "replicated":
+            return "it is global; mount a named volume there"
+        if any("{{" in path for path in self.paths):
+            return "the path is a template; mount a named volume there"
+        if level < LEVEL:
+            return "some hosts run an older release; upgrade them first"
+        if self.replicas > 1 and not self.kept and not is_managed:
+            return f"it has several replicas; to give each a volume, label it {LABEL}={MANAGED}"
+        return ""
+
+    def warning(self, obstacle: str) -> str:
+        """For folders that get no volumes."""
+        return (
+            f"service {self.service} loses the data in {', '.join(self.paths)} with each update or restart, because "
+            f"{obstacle}. If that data need not last, label the service {SCRATCH}=all."
+        )
+
+    def mounted(self, stack: str) -> Json:
+        """The service's parameters with a volume for each folder."""
+        listed = {cleaned(mount["target"]): mount for mount in self.params["mounts"] if _is_anonymous(mount)}
+        mounts = [mount for mount in self.params["mounts"] if cleaned(mount["target"]) not in self.paths]
+        for path, name in zip(self.paths, self.names, strict=True):
+            labels = {NAMESPACE: stack, FOLDER: path}
+            mounts.append({**listed.get(path, {}), "type": "volume", "source": name, "target": path, "labels": labels})
+        orders = {key: {**self.params[key], "order": "stop-first"} for key in ("update_config", "rollback_config")}
+        return {**self.params, "mounts": mounts, **orders}
+
+    def described(self) -> list[Json]:
+        """For the module's result and the plan."""
+        slot = "1" if self.replicas == 1 else _SLOT
+        return [
+            {
+                "service": self.service,
+                "folder": path,
+                "volume": volume_name(self.service, path, slot),
+                "new": path not in self.kept,
+            }
+            for path in self.paths
+        ]
+
+
+def may_have_data(params: Json) -> bool:
+    """Whether a service's anonymous volumes matter. Each run of a job begins anew."""
+    scratch = [word.strip() for word in params["labels"].get(SCRATCH, "").split(",")]
+    return "all" not in scratch and not params["mode"].endswith("-job")
+
+
+def left_over(
+    stack: str, volumes: Iterable[Json], mounted: set[str], keeping: Iterable[Folders], staying: set[str]
+) -> Iterator[str]:
+    """Warn about the volumes of folders that no task will have. `mounted`: the volumes that the files use.
+    `staying`: services that this run leaves alone."""
+    templates = {name for it in keeping for name in it.names}
+    for volume in (it for it in volumes if it["Name"] not in mounted):
+        found = re.fullmatch(rf"({re.escape(stack)}_[^.]+)\.([0-9]+)\.(.+)", volume["Name"])
+        if found is None or found[1] in staying or set(volume["Services"]) - {found[1]}:
+            continue
+        if not volume["Services"] or f"{found[1]}.{_SLOT}.{found[3]}" not in templates:
+            yield (
+                f"volume {volume['Name']} has the data of a folder of service {found[1]}, but no task will use it. To "
+                f"use it, declare a volume with that name. To delete it, run `swarm volume rm {volume['Name']}`."
+            )

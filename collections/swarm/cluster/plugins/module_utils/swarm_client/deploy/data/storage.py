@@ -1,0 +1,192 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Decides how each service of a Compose project keeps its data: by managed volumes, by a fixed host, or both. No I/O.
+
+Services that share a volume form a group, and the decision is the group's. Otherwise the first service to start would
+take the volume to a host where the others may not run, or an unlabelled one would make copies of it on other hosts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container
+from dataclasses import dataclass, field, replace
+
+from ...resources.patch import read
+from ...resources.volumes import LABEL, LOCAL, MANAGED, SHARED
+from ..desired import Json, Step
+from ..state import SLOT
+from .kept_folders import Folders
+from .project_folders import is_data
+
+ON_HOST = "node.hostname=="
+_SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
+
+
+@dataclass(frozen=True)
+class User:
+    """A service as a user of local data. `volumes` are names, which may hold templates."""
+
+    name: str
+    volumes: tuple[str, ...]
+    mode: str
+    replicas: int
+    label: str
+    constraints: frozenset[str]
+    stays: bool  # it needs a fixed host unless its volumes are managed
+    tied: bool  # it has local data or devices that the cluster cannot move
+    external: bool  # it mounts a volume that the project does not define
+    has_data_folder: bool
+
+    @classmethod
+    def of(cls, name: str, full_name: str, params: Json, step: Step) -> User:
+        """Read a translated service."""
+        return cls(
+            name=name,
+            volumes=tuple(_SERVICE.sub(full_name, source) for source in step["volumes"]),
+            mode=params["mode"],
+            replicas=params.get("replicas") or 1,
+            label=params["labels"].get(LABEL, ""),
+            constraints=frozenset(text.replace(" ", "") for text in params["placement"]["constraints"] or ()),
+            stays=step["stays"],
+            tied=step["tied"],
+            external=bool(step["external"]),
+            has_data_folder=any(map(is_data, params["mounts"])),
+        )
+
+    @property
+    def names(self) -> set[str]:
+        """The volumes of all its slots."""
+        slots = range(1, self.replicas + 1)
+        return {SLOT.sub(str(slot), name) for name in self.volumes for slot in (slots if "{{" in name else (1,))}
+
+    @property
+    def is_only_writer(self) -> bool:
+        """Whether no two of its tasks have the same volume."""
+        return self.replicas == 1 or all(SLOT.search(name) for name in self.volumes)
+
+    @property
+    def may_be_managed(self) -> bool:
+        """Whether the cluster accepts a label for it."""
+        names = [SLOT.sub("", name) for name in self.volumes] if self.mode == "replicated" else self.volumes
+        has_fixed_names = not any("{{" in name for name in names)
+        return bool(self.volumes) and has_fixed_names and self.mode.startswith("replicated") and self.label != LOCAL
+
+    @property
+    def suits_default(self) -> bool:
+        """Whether it is a reason to manage its group's volumes."""
+        return self.may_be_managed and (self.has_data_folder or (self.mode == "replicated" and self.is_only_writer))
+
+
+@dataclass
+class Decision:
+    """By service: the label to add, and whether it gets a fixed host. That is the owner of its volumes, or else ""."""
+
+    labels: dict[str, str] = field(default_factory=dict)
+    pinned: dict[str, str] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    def manages(self, user: User) -> bool:
+        """Whether the service's volumes will be managed."""
+        return user.name in self.labels or user.label in (MANAGED, SHARED)
+
+    def among(self, services: Container[str]) -> Decision:
+        """The decision for these services alone."""
+        labels = {name: label for name, label in self.labels.items() if name in services}
+        return Decision(labels, {name: host for name, host in self.pinned.items() if name in services}, self.warnings)
+
+
+def decide(users: list[User], owners: dict[str, str] | None) -> Decision:
+    """`owners` has the hostname, or "", of each managed volume. It is None if the cluster cannot manage volumes."""
+    decision = Decision()
+    for group in _groups(users):
+        known = [owners[name] for user in group for name in sorted(user.names) if owners and name in owners]
+        is_asked = any(user.label in (MANAGED, SHARED) for user in group)
+        is_managed = owners is not None and (is_asked or bool(known) or _takes_default(group, decision.warnings))
+        if is_managed:
+            unlabelled = [user for user in group if user.may_be_managed and not user.label]
+            decision.labels.update({user.name: MANAGED if user.is_only_writer else SHARED for user in unlabelled})
+        # Only the hosts know whether an external volume is a plain one, which the cluster would manage.
+        if not is_managed or any(user.tied or (user.external and not is_asked) for user in group):
+            owner = next(filter(None, known), "")
+            decision.pinned.update({user.name: owner for user in group if user.stays})
+    return decision
+
+
+def with_folders(
+    users: list[User], folders: dict[str, Folders], owners: dict[str, str] | None, level: int
+) -> tuple[list[User], dict[str, Folders], list[str]]:
+    """Choose the services whose folders get volumes. Returns all users with those volumes, the folders of the chosen
+    ones, and a warning for each other one. Only a managed volume can take over the data of a running task."""
+    plain = decide(users, owners)
+    candidates = [user for user in users if folders[user.name].paths]
+    obstacles = {user.name: folders[user.name].obstacle(level, plain.manages(user)) for user in candidates}
+
+    def extended() -> list[User]:
+        names = {name: folders[name].names for name, obstacle in obstacles.items() if not obstacle}
+        return [replace(user, volumes=(*user.volumes, *names.get(user.name, ()))) for user in users]
+
+    trial = decide(extended(), owners)
+    for user in (user for user in candidates if not obstacles[user.name] and not trial.manages(user)):
+        obstacles[user.name] = "its volumes are not managed; mount a named volume there"
+    keeping = {name: folders[name] for name, obstacle in obstacles.items() if not obstacle}
+    return extended(), keeping, [folders[name].warning(obstacle) for name, obstacle in obstacles.items() if obstacle]
+
+
+def former_host(spec: Json) -> str:
+    """The fixed host in a service's spec; "" if it has none."""
+    return named_host(read(spec, "TaskTemplate.Placement.Constraints"))
+
+
+def named_host(constraints: list[str] | None) -> str:
+    """The host that constraints ask for by its name; "" if they do not."""
+    for constraint in constraints or []:
+        if constraint.replace(" ", "").startswith(ON_HOST):
+            return str(constraint.partition("==")[2].strip())
+    return ""
+
+
+def adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, str]) -> dict[str, str]:
+    """The host of each volume without an owner that these services have used on one fixed host. `specs` are their
+    present specs. The cluster would wait for a choice if other hosts had volumes of the same name."""
+    hosts: dict[str, set[str]] = {}
+    for user in (user for user in users if user.name in specs):
+        spec = specs[user.name]
+        mounts = read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
+        sources = {_SERVICE.sub(spec["Name"], mount.get("Source", "")) for mount in mounts}
+        for name in replace(user, volumes=tuple(sources.intersection(user.volumes))).names:
+            hosts.setdefault(name, set()).add(former_host(spec))
+    return {
+        name: min(found) for name, found in hosts.items() if len(found) == 1 and min(found) and not owners.get(name)
+    }
+
+
+def _takes_default(group: list[User], warnings: list[str]) -> bool:
+    """Whether the group's volumes become managed without being asked for."""
+    if not any(user.suits_default for user in group) or any(user.label == LOCAL for user in group):
+        return False
+    spread = [it.name for it in group if not it.may_be_managed or (it.constraints and not it.is_only_writer)]
+    if spread:
+        reason = f"{', '.join(spread)} may use another volume on each host"
+    elif len({user.constraints for user in group}) > 1:
+        reason = "these services have different placement constraints"
+    else:
+        return True
+    warnings.append(
+        f"the volumes of {', '.join(user.name for user in group)} are not managed, because {reason}. To decide it "
+        f"yourself, set the label {LABEL} to {MANAGED} or {LOCAL}."
+    )
+    return False
+
+
+def _groups(users: list[User]) -> list[list[User]]:
+    """Group the services that share volumes, directly or through others."""
+    groups: list[tuple[set[str], list[User]]] = []
+    for user in users:
+        names, members = user.names, [user]
+        for other in [group for group in groups if group[0] & names]:
+            groups.remove(other)
+            names, members = names | other[0], [*other[1], *members]
+        groups.append((names, members))
+    return [members for _names, members in groups]

@@ -1,0 +1,104 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Keeps a command from dropping what tasks have written to their copies of content. No I/O."""
+
+from __future__ import annotations
+
+import posixpath
+import shlex
+from collections.abc import Iterator, Mapping
+
+from ...resources.patch import read
+from ..changes import DeclareService, Plan, Remove
+from ..desired import Json
+from ..state import State, mounts_in
+from .kept_folders import FOLDER, SCRATCH, cleaned
+from .project_folders import CONTENT, MERGED, labels_on
+
+DROP_WRITES = "--drop-writes (drop_writes in Ansible)"
+_REPLICAS = "Mode.Replicated.Replicas"
+
+
+def running(state: State) -> list[Json]:
+    """The stack's tasks that run."""
+    return [it for it in state.tasks if it["Status"]["State"] == "running" and it["DesiredState"] == "running"]
+
+
+def mounts_of(template: Json | None) -> list[Json]:
+    """The mounts in a task's `Spec`, which is its service's `TaskTemplate`."""
+    return mounts_in({"TaskTemplate": template})
+
+
+def content_of(template: Json | None) -> list[Json]:
+    """The writable mounts of content."""
+    return [it for it in mounts_of(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
+
+
+def _is_inside(path: str, folder: str) -> bool:
+    return f"{path}/".startswith(f"{cleaned(folder).rstrip('/')}/")
+
+
+def is_scratch(label: str, path: str) -> bool:
+    """Whether a value of the scratch label covers a file."""
+    return any(word == "all" or _is_inside(path, word) for word in map(str.strip, label.split(",")) if word)
+
+
+def _ends_tasks(change: DeclareService) -> bool:
+    old, new = read(change.current, "Spec") or {}, change.spec
+    is_smaller = (read(new, _REPLICAS) or 0) < (read(old, _REPLICAS) or 0)
+    return is_smaller or any(old.get(part) != new.get(part) for part in ("TaskTemplate", "EndpointSpec"))
+
+
+def losses(state: State, plan: Plan) -> Iterator[str]:
+    """Says for each service which of the state's `written` files the plan would drop, and how to keep them."""
+    ending = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
+    ending |= {it.name for it in plan.services.values() if _ends_tasks(it)}
+    takeovers = {state.full(it.donor.service) for it in state.volume_files.values() if it.donor}
+    for name in sorted(ending & state.services.keys()) if state.written else ():
+        if text := loss_of(name, state.tasks_of(state.services[name]), state.written, name in takeovers):
+            yield text
+
+
+def loss_of(service: str, tasks: list[Json], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:
+    """The message about the files of a service's tasks; "" if they have written none."""
+    writers = [task for task in tasks if task["ID"] in written]
+    if not writers:
+        return ""
+    first = written[writers[0]["ID"]][0]
+    targets = [mount["Target"] for mount in content_of(writers[0]["Spec"]) if _is_inside(first, mount["Target"])]
+    files = "; ".join(f"{', '.join(written[task['ID']])} of task {task['ID']}" for task in writers)
+    keeping = f"To keep them, label it `swarm.volumes.{MERGED}: {max(targets, key=len, default='PATH')}` and deploy."
+    if writers[1:]:
+        keeping += f" That keeps the files of only one task, so it needs {DROP_WRITES}."
+    return (
+        f"service {service} would lose files that it has written, such as {files}. "
+        f"{'A new volume takes over the files of only one task.' if has_takeover else keeping} "
+        f"`{_saving(writers[0], first)}` saves one. If they need not last, label the service "
+        f"`{SCRATCH}: {posixpath.dirname(first)}`."
+    )
+
+
+def refusals(state: State, plan: Plan) -> list[str]:
+    """The losses, with the flag that accepts them."""
+    return [f"{text} To go on without them, add {DROP_WRITES}." for text in losses(state, plan)]
+
+
+def _saving(task: Json, file: str) -> str:
+    return f"swarm docker cp {shlex.quote(task['ID'] + ':' + file)} ."
+
+
+def lost(services: list[Json], tasks: list[Json]) -> Iterator[str]:
+    """Warn about each service with an ended task that wrote to its content, as one that has crashed."""
+    for service in services:
+        taken_over = [it["Target"] for it in mounts_in(service["Spec"]) if FOLDER in labels_on(it)]
+        scratch = ",".join([service["Spec"]["Labels"].get(SCRATCH, ""), *taken_over])
+        ended = [it for it in tasks if it["ServiceID"] == service["ID"] and it["Status"]["State"] != "running"]
+        for task in sorted(ended, key=lambda it: -it["Version"]["Index"]):
+            if files := [path for path in task["Status"].get("Written", []) if not is_scratch(scratch, path)]:
+                yield (
+                    f"an ended task of service {service['Spec']['Name']} wrote files that no other task has, such as "
+                    f"{', '.join(files)}. While the task is in the service's history, `{_saving(task, files[0])}` "
+                    f"saves one."
+                )
+                break

@@ -1,0 +1,197 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What the user asks for. swarm_client/compose makes it from the files, as plain data that Ansible can carry."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NotRequired, TypedDict
+
+Json = dict[str, Any]
+STARTED = "running"
+"""The condition of a plain `depends_on`."""
+COMPOSE_LABEL = "swarm.task.compose"
+RUN_OF, RUN_STACK = "swarm.run.of", "swarm.run.stack"
+"""The labels of a job that runs one command for a service."""
+EMPTY = b'{{""}}'
+"""The content of an empty secret or config. The cluster refuses no bytes, but a template can give nothing."""
+LOCAL = "local"
+"""The builder that is the user's machine."""
+BRACES = '{{"{{"}}'
+"""How a template says {{."""
+ALLOW_EMPTY = "--allow-empty (allow_empty in Ansible)"
+
+
+class Step(TypedDict):
+    """What a deployment must know about a service, beyond its options."""
+
+    after: dict[str, str]  # its dependencies, each with its condition
+    build: str | None  # the digest of its image's build
+    pull: bool  # its image's name is resolved in each run
+    links: dict[str, str]  # for each alias, the service in the project
+    stays: bool  # it needs a fixed host unless its volumes are managed
+    tied: bool  # it has local data or devices that the cluster cannot move
+    volumes: list[str]  # those that the cluster can manage
+    external: list[str]  # the volumes that the project does not define
+    local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
+    addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names
+    blank_env_files: NotRequired[list[str]]  # the FILE:LINE: KEY of each env file that has no text
+    replaced_env_files: NotRequired[list[str]]  # the same for each missing one that has been imported
+    places: dict[str, str]  # FILE:LINE: KEY for fields of its spec; "" has the service's own
+
+
+class Taken(TypedDict):
+    """An image of the user's machine that is sent without a build."""
+
+    id: str
+    built: str
+    platform: str  # such as linux/amd64
+    newer: str  # a file of its context that has changed since
+
+
+class Recipe(TypedDict):
+    """An image to build, or one that carries the content of `folder`."""
+
+    arguments: list[str]
+    tags: list[str]
+    always: bool
+    bases: list[str]  # the digests of the project's builds that it needs
+    folder: str
+    placeholders: NotRequired[list[str]]  # says what git has not fetched of its files
+    taken: NotRequired[Taken]
+
+
+class ProjectFolder(TypedDict):
+    """A folder of the project that services mount from a volume, or as content in an image."""
+
+    path: str
+    kind: str
+    volume: str  # "" for content
+    writers: list[str]
+    labelled: bool
+    has_files: bool  # on the user's machine
+    place: str
+    digest: str  # of the files that travel
+    listing: dict[str, str]  # of a merged folder: those files, as the agents compare them
+    behind: list[str]  # of a merged folder: the paths in it that git ignores
+    apart: list[str]  # of a folder with a volume: the files in it that a service mounts by themselves
+
+
+class Gap(TypedDict):
+    """A mount that lacks files on the user's machine."""
+
+    service: str
+    target: str
+    place: str
+    text: str
+    is_odd: bool  # it is worth a warning even if it replaces nothing
+
+
+class StrayPath(TypedDict):
+    """A bind mount whose source was written with $PWD, and lies outside the project's folder."""
+
+    service: str
+    source: str
+    relative: str  # the same path as the file can write it
+    place: str
+
+
+class FormerValue(TypedDict):
+    """What a line gave while COMPOSE_PROJECT_NAME could hold another name than the stack's."""
+
+    place: str
+    name: str  # that other name
+    spellings: list[str]  # how a service's spec may hold the value
+
+
+VALUE_EDGE = "\1"
+
+
+class Blank(TypedDict):
+    """A variable that gives nothing to a line, with the line's text on both sides of it. In that text, VALUE_EDGE
+    marks where the other variables begin and end."""
+
+    place: str
+    name: str
+    default: str  # what the line has in its place
+    before: str
+    after: str  # begins with the default
+
+
+class VariableFacts(TypedDict, total=False):
+    """What the files' reader has seen of the variables."""
+
+    has_stored: bool
+    digest: str  # of the stored variables that the files were read with
+    confidential: dict[str, str]  # the stored values that no message may show
+    notes: list[str]
+    build_notes: list[str]  # they hold only if the deployment builds
+    stored_arguments: dict[str, list[str]]  # by service: the variables that only the cluster gives to its build
+    emptied: list[str]  # says where an empty value wins over a stored one
+    blanks: list[Blank]
+    unset: dict[str, list[str]]  # by service: the names that its environment lists, and that no source has
+
+
+@dataclass(frozen=True)
+class Desired:
+    """A project. Services are by their names in the file, and `builds` by digest. `contents` is in base64."""
+
+    name: str
+    services: dict[str, Json] = field(default_factory=dict)
+    steps: dict[str, Step] = field(default_factory=dict)
+    inactive: list[str] = field(default_factory=list)
+    networks: dict[str, Json] = field(default_factory=dict)
+    secrets: dict[str, Json] = field(default_factory=dict)
+    configs: dict[str, Json] = field(default_factory=dict)
+    builds: dict[str, Recipe] = field(default_factory=dict)
+    folders: list[ProjectFolder] = field(default_factory=list)
+    places: dict[str, str] = field(default_factory=dict)  # by KINDs/KEY, as `contents`
+    contents: dict[str, str] = field(default_factory=dict, repr=False)
+    gaps: list[Gap] = field(default_factory=list)
+    strays: list[StrayPath] = field(default_factory=list)
+    former_values: list[FormerValue] = field(default_factory=list, repr=False)
+    variables: VariableFacts = field(default_factory=VariableFacts, repr=False)
+    stack_file: bool = False  # it means what it means to `docker stack deploy`
+    named: list[str] = field(default_factory=list)  # the only services that may change; see selection.py
+    whole: Desired | None = field(default=None, repr=False)  # the project, if this is only a part of it
+
+    def full(self, short: str) -> str:
+        """A service's name in the cluster."""
+        return f"{self.name}_{short}"
+
+    def blobs(self, kind: str) -> dict[str, Json]:
+        """The entries of the kind "secret" or "config"."""
+        return self.secrets if kind == "secret" else self.configs
+
+    def at(self, short: str, part: str, text: str) -> str:
+        """A message that begins with the line of a service's field."""
+        places = self.steps[short]["places"]
+        return f"{places.get(part) or places['']}: {text}"
+
+
+@dataclass(frozen=True)
+class Options:
+    """How to deploy. With `lenient`, the cluster and external objects may be missing, as in Ansible's check mode."""
+
+    prune: bool = False
+    versioned: bool = True  # only a stack file's secrets and configs can do without versions
+    resolve_image: str = "changed"
+    rebuild: bool = False
+    pull_bases: bool = False
+    builder: str = ""  # LOCAL, a host, or "" for the manager
+    builder_socket: str = ""  # leads to that host's agent
+    local_platform: Callable[[], str] = str  # that of the engine of LOCAL; "" if it does not answer
+    uses_key: bool = False  # the user has an access key
+    wait: bool = True
+    timeout: int = 300
+    lenient: bool = False
+    take_over: bool = False  # the stack may be another project's
+    allow_empty: bool = False  # nothing may replace something
+    allow_older: bool = False  # the commit may be an ancestor of the one that runs
+    drop_writes: bool = False  # what tasks have written to their content may go
+    keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
+    keep_project: Sequence[str] = ()
+    origin: Json = field(default_factory=dict)  # from swarm_client/project/origin.py
+    logins: Json = field(default_factory=dict, repr=False)  # as registry_logins.Logins reads them

@@ -1,0 +1,1 @@
+"""Builds and uploads a stack's images, and checks their platforms and copies."""

@@ -1,0 +1,100 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Reaches the host that a deployment builds on, if that is not the manager."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import socket
+import socketserver
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from urllib.parse import quote
+
+from ...api.client import ApiError, Client, ClientError
+
+PUSH = "/swarm-agent/v1/images/push"
+POLL = 0.2  # seconds
+CHUNK = 1 << 16  # bytes
+
+
+def _connect(manager: str, node: str) -> socket.socket:
+    """A connection to a node's agent, through the manager's socket. Raises OSError."""
+    with contextlib.ExitStack() as stack:
+        sock = stack.enter_context(socket.socket(socket.AF_UNIX))
+        sock.connect(manager)
+        sock.sendall(f"POST /swarm-agent/v1/nodes/{quote(node)}/socket HTTP/1.1\r\nHost: agent\r\n\r\n".encode())
+        with http.client.HTTPResponse(sock) as response:  # the agent says no more before the next request
+            try:
+                response.begin()
+            except http.client.HTTPException as error:
+                raise OSError(f"invalid response: {error!r}") from None
+            if response.status == 404:
+                raise OSError("the manager's agent is older than 0.7; upgrade the cluster")
+            if response.status != 101:
+                raise OSError(_message_in(response.read()))
+        stack.pop_all()
+        return sock
+
+
+def _message_in(body: bytes) -> str:
+    try:
+        return str(json.loads(body)["message"])
+    except (ValueError, KeyError, TypeError):
+        return body.decode(errors="replace").strip()
+
+
+def _copy(source: socket.socket, target: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        while data := source.recv(CHUNK):
+            target.sendall(data)
+    with contextlib.suppress(OSError):
+        target.shutdown(socket.SHUT_WR)
+
+
+@contextlib.contextmanager
+def socket_of_host(client: Client, manager: str, host: str) -> Iterator[str]:
+    """The path of a socket that leads to the agent of a host. `manager`: the socket of `client`. Raises ClientError."""
+    try:
+        node = client.get(f"/nodes/{host}")["ID"]
+        _connect(manager, node).close()
+    except (ApiError, OSError) as error:
+        reason = getattr(error, "reason", error)
+        raise ClientError(f"cannot build on host {host}: {reason}\nChoose another builder, or none.") from None
+
+    class Copier(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with contextlib.suppress(OSError), _connect(manager, node) as remote:
+                sending = threading.Thread(target=_copy, args=(self.request, remote), daemon=True)
+                sending.start()
+                _copy(remote, self.request)
+                sending.join()
+
+    # A socket's path is short, and the usual folder for temporary files may not be.
+    with (
+        tempfile.TemporaryDirectory(prefix="swarm", dir="/tmp") as folder,
+        socketserver.ThreadingUnixStreamServer(f"{folder}/s", Copier) as server,
+    ):
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=(POLL,), daemon=True).start()
+        try:
+            yield f"{folder}/s"
+        finally:
+            server.shutdown()
+
+
+def copy_to_manager(client: Client, host: str, reference: str, timeout: float) -> None:
+    """A task looks for its image on the managers, then in the registry, and only then on the workers. So this only
+    saves time, and may fail."""
+    deadline = time.monotonic() + timeout
+    with contextlib.suppress(ClientError):
+        request = {"Reference": reference, "Source": host, "Nodes": [client.get("/info")["Swarm"]["NodeID"]]}
+        outcome = client.post(PUSH, {**request, "Start": True})["Outcome"]
+        while not all(outcome.values()) and time.monotonic() < deadline:
+            time.sleep(POLL)
+            outcome = client.post(PUSH, request)["Outcome"]

@@ -1,0 +1,75 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Runs a build on a host within that host's limit, which its agent sets (images/build_limit.py there)."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+
+from ...api.client import ApiError, Client, ClientError
+from ...resources.patch import labels_of, read
+from ..desired import Json
+from .images import Builder, BuildFailed
+
+MEMORY_LABEL, UNLIMITED = "swarm.build.memory", "unlimited"
+BUILDKIT_OBEYS_FROM = 23
+"""The first engine whose BuildKit knows --cgroup-parent."""
+ELSEWHERE = "--builder local (builder: local in Ansible)"
+
+
+def limited(builder: Builder, client: Client, node: Json, warnings: list[str]) -> Builder:
+    """`builder`, whose engine is that of `node`, within the limit. A build that fails for lack of memory says so."""
+    if not node:  # the user's machine builds, or none does
+        return builder
+    size, path = labels_of(node).get(MEMORY_LABEL, ""), f"/swarm-agent/v1/nodes/{node['ID']}/builds/limit"
+
+    def build(digest: str, arguments: list[str]) -> str | None:
+        if arguments[0] != "build" or size == UNLIMITED:
+            return builder(digest, arguments)
+        before = _apply(client, path, size)
+        if (warning := _warning(node, before)) and warning not in warnings:
+            warnings.append(warning)
+        if "Problem" in before:
+            return builder(digest, arguments)
+        try:
+            return builder(digest, ["build", f"--cgroup-parent={before['CgroupParent']}", *arguments[1:]])
+        except BuildFailed as error:
+            after = before
+            with contextlib.suppress(ClientError):  # the build's error matters
+                after = client.get(path)
+            if after["Shortages"] > before["Shortages"]:
+                raise BuildFailed(f"{error}\n{_shortage(node, after['Memory'])}", error.output) from None
+            raise
+
+    return build
+
+
+def _apply(client: Client, path: str, size: str) -> Json:
+    try:
+        return dict(client.post(path, {"Memory": size}))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return {"Problem": "its agent or the manager's is older than 0.7"}
+
+
+def _warning(node: Json, answer: Json) -> str:
+    host, version = read(node, "Description.Hostname"), read(node, "Description.Engine.EngineVersion") or ""
+    risk = f"A build can starve its tasks; {ELSEWHERE} avoids that."
+    if "Problem" in answer:
+        return f"builds on {host} have no limit: {answer['Problem']}. {risk}"
+    major = re.match(r"\d+", version)
+    if major and int(major[0]) < BUILDKIT_OBEYS_FROM:
+        return f"engine {version} on {host} limits only the classic builder, not BuildKit. {risk}"
+    return ""
+
+
+def _shortage(node: Json, memory: int) -> str:
+    host = read(node, "Description.Hostname")
+    origin = f"its label {MEMORY_LABEL}" if MEMORY_LABEL in labels_of(node) else "what it could spare"
+    return (
+        f"The builds on {host} have reached their memory limit of {memory // 2**20} MiB, which is {origin}. Build with "
+        f"{ELSEWHERE}, or allow more with `docker node update --label-add {MEMORY_LABEL}=SIZE {host}`."
+    )

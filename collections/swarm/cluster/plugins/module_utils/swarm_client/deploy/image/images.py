@@ -1,0 +1,239 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Finds and builds the images that a deployment builds, and reads images' folders.
+
+A build is tagged with the hash of its inputs, so the next run finds it without building. Services are pinned to the
+image's id, and other hosts get that image from the cluster.
+
+An image that is not built on the manager has only that tag in the cluster. So an access key needs no other name.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import graphlib
+import json
+import re
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from ...api.client import ApiError, Client, ClientError, Unreachable
+from ...resources.patch import read
+from ...resources.service import IMAGE
+from ...resources.service_values import image_name
+from ..desired import LOCAL, Desired, Json, Options, Recipe
+from ..state import folder_images, repository_of
+from .build_host import copy_to_manager
+
+Builder = Callable[[str, list[str]], "str | None"]
+"""Runs `docker` with these arguments, and with the archive of this digest as its input. Returns its standard output,
+if it has read that. The builder `local` makes its own arguments, and uploads the image. Raises ClientError."""
+BUILD_ENVIRONMENT = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", "DOCKER_DEFAULT_PLATFORM": ""}
+"""An attestation holds the time, so with it the same build would get a new id. A user's default platform is meant for
+the user's machine."""
+
+
+T = TypeVar("T")
+
+
+class BuildFailed(ClientError):
+    """`output`: what the builder has printed."""
+
+    def __init__(self, message: str, output: str) -> None:
+        super().__init__(message)
+        self.output = output
+
+
+def for_each(ask: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
+    """Ask about several images at once, because each question is a round trip. sshd allows ten sessions."""
+    listed = sorted(names)
+    with ThreadPoolExecutor(5) as pool:
+        return dict(zip(listed, pool.map(ask, listed), strict=True))
+
+
+def images_in(services: Iterable[Json], *keys: str) -> set[str]:
+    """The images and the content in these specs of the services."""
+    specs = [service.get(key) for service in services for key in keys]
+    names = [read(spec, IMAGE) for spec in specs] + [image for spec in specs for image in folder_images(spec)]
+    return set(filter(None, names))
+
+
+def image_ids(services: Iterable[Json], *keys: str) -> set[str]:
+    """The ids of `images_in`."""
+    return {name.partition("@")[2] for name in images_in(services, *keys)} - {""}
+
+
+def reference_to(own: str, declared: str, image: str, present: str, options: Options) -> str:
+    """What a service calls the build with this id. `own` is the build's tag, and `present` what the service has now.
+    The same image from another builder replaces no task."""
+    name, _at, pinned = present.partition("@")
+    if pinned == image and (name == image_name(declared) or name.startswith(f"{own.rpartition(':')[0]}:")):
+        return present
+    return f"{own if options.builder else image_name(declared)}@{image}"
+
+
+def build_command(recipe: Recipe, tags: Iterable[str], pull_bases: bool) -> list[str]:
+    """The docker CLI's arguments."""
+    pull = ["--pull"] if pull_bases and not recipe["bases"] else []  # no registry has our bases
+    return ["build", *(f"--tag={tag}" for tag in tags), "--force-rm", *pull, *recipe["arguments"]]
+
+
+class BuiltImages:
+    """The builds of one stack, by digest. `found` has the image of each build that exists."""
+
+    def __init__(self, client: Client, desired: Desired, options: Options) -> None:
+        self._client = client
+        self._engine = Client(options.builder_socket) if options.builder_socket else client  # where the builds are
+        self._is_local = options.builder == LOCAL
+        self._stack = desired.name
+        self._repository = repository_of(desired.name)
+        self._options = options
+        order = graphlib.TopologicalSorter({digest: it["bases"] for digest, it in desired.builds.items()})
+        self._builds = {digest: desired.builds[digest] for digest in order.static_order()}
+        self._former: dict[str, Json | None] = {}  # the image that each name had before this run
+        self.found: dict[str, Json] = {}
+
+    def look_up(self, in_use: set[str]) -> None:
+        """Find the builds that exist here. One on another host counts if it is `in_use`, as `images_in` gives it."""
+        forced: set[str] = set()
+        for digest, build in self._builds.items():
+            if (
+                build["always"]
+                or (self._options.rebuild and not build["folder"] and "taken" not in build)
+                or forced.intersection(build["bases"])
+            ):
+                forced.add(digest)
+        answers = for_each(lambda digest: self._find(digest, in_use), self._builds.keys() - forced - self.found.keys())
+        self.found |= {digest: image for digest, image in answers.items() if image}
+        for digest, build in reversed(self._builds.items()):
+            for base in build["bases"] if digest not in self.found and not self._is_local else ():
+                if "RepoTags" not in self.found.get(base, {}):  # a build needs its base on this host
+                    self.found.pop(base, None)
+
+    def _inspect(self, name: str) -> Json | None:
+        try:
+            return dict(self._engine.get(f"/images/{name}/json"))
+        except (ApiError, Unreachable) as error:
+            if error.no_cluster or getattr(error, "status", 0) == 404:
+                return None
+            raise
+
+    def _find(self, digest: str, in_use: set[str]) -> Json | None:
+        name = f"{self._repository}:{digest}"
+        image, running = self._inspect(name), sorted(it for it in in_use if it.startswith(f"{name}@"))
+        if image and (not running or f"{name}@{image['Id']}" in running):
+            return image
+        for reference in running:  # a host's copy may be of an earlier build, or have the id of another image store
+            if is_on_a_host(self._client, reference):
+                return {"Id": reference.partition("@")[2]}
+        if image or not (ids := {it.partition("@")[2] for it in in_use} - {""}):
+            return image
+        hosts = self._client.get("/swarm-agent/v1/images", name=name)
+        return next(({"Id": host["ID"]} for host in hosts if host.get("ID") in ids), None)
+
+    def build(self, builder: Builder) -> None:
+        """Build the missing images, each after its bases, and give all local ones their names."""
+        if self.found:
+            self.note()  # an old build that is wanted again must stay
+        for digest in self._builds:
+            if digest in self.found:
+                if self._name(digest):
+                    self.note()
+                continue
+            # A forced build takes the tag. Without another one, a prune would delete what a rollback needs.
+            if displaced := self._inspect(f"{self._repository}:{digest}"):
+                self._tag(displaced, f"{self._repository}:{displaced['Id'][-12:]}")
+            self._run(builder, digest)
+            if self._options.builder_socket:
+                reference = f"{self._repository}:{digest}@{self.found[digest]['Id']}"
+                copy_to_manager(self._client, self._options.builder, reference, self._options.timeout)
+
+    def _name(self, digest: str) -> bool:
+        """Give a build its declared names. Returns whether it lacked one."""
+        image = self.found[digest]
+        names = map(image_name, self._builds[digest]["tags"] if "RepoTags" in image and not self._is_local else ())
+        lacking = [name for name in names if name not in image["RepoTags"]]
+        for name in lacking:
+            self._former[name] = self._inspect(name)
+            self._tag(image, name)
+        return bool(lacking)
+
+    def _run(self, builder: Builder, digest: str) -> None:
+        """Only its output tells which unnamed images the classic builder has made. A failed build leaves cache too."""
+        began, output = time.monotonic(), ""
+        try:
+            output = builder(digest, self._command(digest)) or ""
+            self.found[digest] = self._engine.get(f"/images/{self._repository}:{digest}/json")
+            self._name(digest)  # before the note, because each note makes the engine list all its images
+        except BuildFailed as error:
+            output = error.output
+            raise
+        finally:
+            self.note(
+                Seconds=0 if self._builds[digest]["folder"] or self._is_local else time.monotonic() - began,
+                Steps=re.findall(r"(?m) ---> ([0-9a-f]{12})$", output),
+                Result=self.found.get(digest, {}).get("Id", ""),
+            )
+
+    def _command(self, digest: str) -> list[str]:
+        build, tag = self._builds[digest], f"{self._repository}:{digest}"
+        return ["import", "-", tag] if build["folder"] else build_command(build, [tag], self._options.pull_bases)
+
+    def _tag(self, image: Json, name: str) -> None:
+        repository, _colon, tag = name.rpartition(":")
+        self._engine.post(f"/images/{image['Id']}/tag", repo=repository, tag=tag)
+
+    def take_names_back(self, digests: Iterable[str]) -> None:
+        """Return the names of these builds to the images that had them."""
+        for name in {image_name(name) for digest in digests for name in self._builds[digest]["tags"]} & {*self._former}:
+            self._engine.delete(f"/images/{name}", force=True)
+            if former := self._former[name]:
+                self._tag(former, name)
+
+    def discard(self, digests: Iterable[str], in_use: set[str]) -> None:
+        """Make the next run build these again, unless a service still has them."""
+        for digest in (it for it in digests if "RepoTags" in self.found[it] and self.found[it]["Id"] not in in_use):
+            self._engine.delete(f"/images/{self._repository}:{digest}", force=True)
+
+    def note(self, **more: object) -> None:
+        """Tell the agent which builds are current. It removes the earlier ones when nothing needs them."""
+        images: dict[str, list[str]] = {}
+        for digest, image in self.found.items():
+            names = map(image_name, self._builds[digest]["tags"])
+            images.setdefault(image["Id"], []).extend(name for name in names if name in self._former)
+        host = self._client if "Pulled" in more else self._engine
+        with contextlib.suppress(ClientError):  # as from an older agent; a later note covers these builds too
+            host.post("/swarm-agent/v1/images/builds", {"Stack": self._stack, "Images": images, **more})
+
+
+def declared_folders(client: Client, image: str) -> list[str] | None:
+    """The folders that an image declares with VOLUME; None if no host has the image."""
+    hosts = client.get("/swarm-agent/v1/images", name=image)
+    found = [host["Volumes"] for host in hosts if "Volumes" in host]
+    return sorted({folder for folders in found for folder in folders}) if found else None
+
+
+def pull_image(client: Client, image: str) -> None:
+    """Pull an image to the manager. Raises ClientError."""
+    for line in client.call("POST", "/images/create", {"fromImage": image}, raw=True).splitlines():
+        if line.strip() and (error := json.loads(line).get("error")):
+            raise ClientError(error)
+
+
+def is_on_a_host(client: Client, image: str) -> bool:
+    """Whether a host has this image, or a spare of it."""
+    return any(host.get("ID") or host.get("Spare") for host in client.get("/swarm-agent/v1/images", name=image))
+
+
+def is_available(client: Client, image: str) -> bool:
+    """Whether a host has this image, or its registry. `client` has the registry's credentials, if any."""
+    if is_on_a_host(client, image):
+        return True
+    try:
+        client.get(f"/distribution/{image}/json")
+    except ApiError:
+        return False
+    return True

@@ -1,0 +1,57 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Waits until two hosts keep each image of a stack that no registry has. The cluster makes the copies by itself."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+
+from ...api.client import Client, ClientError
+from ..desired import Json
+from ..state import LEVEL, State
+
+PATH = "/swarm-agent/v1/images/copies"
+POLL = 0.2  # seconds
+
+
+def await_spares(client: Client, state: State, timeout: float, built: Collection[str] = ()) -> list[str]:
+    """Returns a warning for each reason why there can be no second copy now. `built`: the ids of this run's builds.
+    Raises ClientError if a copy is still under way after `timeout` seconds."""
+    if state.level < LEVEL:
+        return ["built images may be on one host only; upgrade all hosts, and two will keep each"] if built else []
+
+    def is_busy(image: Json) -> bool:
+        is_ours = image["Reference"].partition("@")[2] in built
+        return image["State"] in ("checking", "copying") or (image["State"] == "unseen" and is_ours)
+
+    deadline = time.monotonic() + timeout
+    while busy := list(filter(is_busy, images := client.get(PATH, stack=state.stack))):
+        if time.monotonic() >= deadline:
+            raise ClientError(
+                f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_names(busy)} "
+                f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster goes on; see `swarm image copies`."
+            )
+        time.sleep(POLL)
+    unexposed = [image for image in images if image["State"] != "exposed"]
+    if unexposed != images and len(client.get("/nodes")) == 1:  # a single server has the only copy of everything
+        return warnings_of(unexposed)
+    return warnings_of(images)
+
+
+def warnings_of(images: list[Json]) -> list[str]:
+    """An image that only a rollback lacks is reported by that rollback."""
+    groups: dict[tuple[str, str], list[Json]] = {}
+    for image in images:
+        if image["State"] == "exposed" or (image["State"] == "missing" and image["Services"]):
+            hosts = image["Hosts"]
+            who = "no two hosts keep a spare of" if hosts[1:] else f"only {hosts[0]} has" if hosts else "no host has"
+            groups.setdefault((who, image["Reason"]), []).append(image)
+    return [f"{who} {_names(group)}: {reason}" for (who, reason), group in groups.items()]
+
+
+def _names(images: list[Json]) -> str:
+    names = sorted({image["Reference"].partition("@")[0] for image in images})
+    more = f" and {len(names) - 3} more" if names[3:] else ""
+    return f"the image{'s' if names[1:] else ''} {', '.join(names[:3])}{more}"

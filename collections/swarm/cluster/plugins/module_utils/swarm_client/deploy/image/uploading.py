@@ -1,0 +1,49 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Gives the manager an image from outside the cluster. project/builder_archive.py writes the upload, and the
+agent's api/image_uploads.py reads it."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+from collections.abc import Sequence
+from typing import IO
+from urllib.parse import urlencode
+
+from ...api.client import ApiError, Client, ClientError, UnixConnection
+
+LOAD_SECONDS = 1800  # for the manager's engine, after the last byte
+NEEDS_ALL = "the manager needs all layers"
+"""Begins the error if the cluster cannot supply the layers that an upload has left out."""
+
+
+def layers_present(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
+    """How many of an image's layers the cluster has, counted from the lowest. Raises ClientError."""
+    try:
+        return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
+    except ApiError as error:
+        if error.status == 404:
+            raise ClientError("a manager takes images from this machine from 0.7 on; upgrade the cluster") from None
+        raise
+
+
+def upload(manager: str, stack: str, digest: str, file: IO[bytes]) -> None:
+    """Send a file as this build of the stack. `manager`: the path of the agent's socket. Raises ClientError."""
+    target = f"/swarm-agent/v1/images/uploads?{urlencode({'stack': stack, 'tag': digest})}"
+    headers = {"Content-Length": str(file.seek(0, os.SEEK_END))}
+    file.seek(0)
+    try:
+        with contextlib.closing(UnixConnection(manager, LOAD_SECONDS)) as connection:
+            connection.blocksize = 1 << 20
+            with contextlib.suppress(BrokenPipeError):  # the agent has refused it; its answer says why
+                connection.request("PUT", target, file, headers)
+            response = connection.getresponse()
+            reason = json.load(response)["message"] if response.status >= 400 else ""
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        raise ClientError(f"the upload broke off ({error}); no service was changed") from None
+    if response.status >= 400:
+        raise ClientError(f"{reason}; no service was changed")

@@ -1,0 +1,1 @@
+"""Computes the changes of a deployment. No I/O."""

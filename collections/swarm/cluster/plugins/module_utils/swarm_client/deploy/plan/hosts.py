@@ -1,0 +1,135 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Chooses the fixed hosts. No I/O.
+
+A compose file assumes one machine. Services that share something of a host form a group, and the group runs where its
+data is. Without data, it stays where it is, or joins the stack's other groups, or takes the manager, if
+that host can run its images.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from ...resources.patch import read
+from ...resources.service_values import mode_of
+from ..changes import Plan
+from ..data.storage import former_host, named_host
+from ..desired import Desired, Json
+from ..image import platforms
+from ..state import State, mounts_in
+
+HOST_NETWORK = "the host's network"
+
+
+def _shared(one: Iterable[str], other: Iterable[str]) -> list[str]:
+    """Those of `one` that `other` has too. A path also counts if it is inside or around one of the other's."""
+    return [own for own in one if any(_are_nested(own, theirs) for theirs in other)]
+
+
+def _are_nested(one: str, other: str) -> bool:
+    return f"{one}/".startswith(f"{other}/") or f"{other}/".startswith(f"{one}/")
+
+
+def _groups(desired: Desired) -> list[list[str]]:
+    groups: list[list[str]] = []
+    for short, step in desired.steps.items():
+        near = [group for group in groups if any(_shared(step["local"], desired.steps[it]["local"]) for it in group)]
+        groups = [*(group for group in groups if group not in near), [*(it for group in near for it in group), short]]
+    return groups
+
+
+def choose(desired: Desired, state: State, pinned: dict[str, str], plan: Plan) -> dict[str, str]:
+    """The host of each service in `pinned`, which has the owner of its managed volumes or ""."""
+    hosts: dict[str, str] = {}
+    groups = _groups(desired)
+    for group in (group for group in groups if not pinned.keys().isdisjoint(group)):
+        present = {short: pinned[short] or _host_of(state.service(short), state) for short in group if short in pinned}
+        claims = dict(_claims(group, desired, state, pinned))
+        common = next(filter(None, (*claims, *present.values())), "")
+        hosts.update({short: (host if len(claims) > 1 else "") or common for short, host in present.items()})
+        if len(claims) > 1 and (short := next((it for it in present if _mounts_more(it, desired, state)), "")):
+            reasons = ", but ".join(f"{what} is on {host}" for host, what in claims.items())
+            advice = "join the data with `swarm volume move`, or choose the host with deploy.placement.constraints"
+            plan.refusals.append(desired.at(short, "Mounts", f"it needs one host: {reasons}; {advice}"))
+    home = next(filter(None, hosts.values()), "") or _own_host(state.nodes, state)
+    if hosts and state.manager and not home:
+        plan.refusals.append("no node is active and ready, so there is no host for the stack's data")
+    for group in groups:
+        hosts.update({short: _suited(home, group, desired, state) for short in group if hosts.get(short) == ""})
+    plan.warnings += [text for group in groups for text in _split(group, desired, hosts) if state.manager]
+    return hosts
+
+
+def _sources(spec: Json | None) -> list[str]:
+    return [mount["Source"] for mount in mounts_in(spec) if mount.get("Source", "/") != "/"]
+
+
+def _mounts_more(short: str, desired: Desired, state: State) -> bool:
+    return not set(desired.steps[short]["local"]) <= {*_sources(state.spec(short)), HOST_NETWORK}
+
+
+def _claims(group: list[str], desired: Desired, state: State, pinned: dict[str, str]) -> Iterator[tuple[str, str]]:
+    """The hosts where the group must run, each with what is there."""
+    managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
+    local = sorted({it for short in group for it in desired.steps[short]["local"]} - managed)
+    for short in group:
+        if pinned.get(short):
+            yield pinned[short], f"the volume of {short}"
+        if host := named_host(desired.services[short]["placement"]["constraints"]):
+            yield host, short
+    for name, service in state.services.items():  # also one that has left the files, as after a rename
+        if (used := _shared(local, _sources(service["Spec"]))) and (host := _host_of(service, state)):
+            yield host, f"{used[0]} of {name}"
+    known = {read(node, "Description.Hostname") for node in state.nodes}
+    in_use = [it for service in state.services.values() for it in _sources(service["Spec"])]
+    for name, service in state.departed.items():  # the stack was taken down, perhaps through another manager
+        used = _shared([it for it in local if not _shared([it], in_use)], _sources(service["Spec"]))
+        if used and (host := former_host(service["Spec"])) in known:
+            yield host, f"{used[0]} of {name}"
+    for name in local:
+        if len(having := [it["Hostname"] for it in state.volume_hosts.get(name, []) if "Volume" in it]) == 1:
+            yield having[0], f"volume {name}"
+
+
+def _split(group: list[str], desired: Desired, hosts: dict[str, str]) -> Iterator[str]:
+    """Warn if two services may not see the same thing. storage.py does that for volumes that can be managed."""
+    where = {it: hosts.get(it) or named_host(desired.services[it]["placement"]["constraints"]) for it in group}
+    single = [short for short in group if not desired.services[short]["mode"].startswith("global")]
+    for position, short in enumerate(single):
+        step = desired.steps[short]
+        for other in (it for it in single[:position] if not where[short] or where[it] != where[short]):
+            if both := [
+                it for it in _shared(step["local"], desired.steps[other]["local"]) if it not in step["volumes"]
+            ]:
+                text = f"it shares {both[0]} with {other} only on the same host; give both one constraint node.hostname"
+                yield desired.at(short, "Placement", text)
+                break
+
+
+def _host_of(service: Json | None, state: State) -> str:
+    if service is None or mode_of(service["Spec"]).startswith("global"):
+        return ""
+    tasks = [task for task in state.tasks_of(service) if task.get("NodeID")]
+    tasks.sort(key=lambda task: (task["Status"]["State"] == "running", task["Version"]["Index"]))
+    names = {node["ID"]: str(read(node, "Description.Hostname")) for node in state.nodes}
+    return former_host(service["Spec"]) or (names.get(tasks[-1]["NodeID"], "") if tasks else "")
+
+
+def _suited(home: str, group: list[str], desired: Desired, state: State) -> str:
+    """`home`, unless only other hosts can run the group's images."""
+    nodes = state.nodes
+    for short in group:
+        nodes = platforms.able(nodes, short, desired, state)
+    is_suited = any(read(node, "Description.Hostname") == home for node in nodes)
+    return home if is_suited else _own_host(nodes, state) or home
+
+
+def _own_host(nodes: list[Json], state: State) -> str:
+    usable = [
+        (node["ID"] != state.manager, str(read(node, "Description.Hostname")))
+        for node in nodes
+        if read(node, "Spec.Availability") == "active" and read(node, "Status.State") == "ready"
+    ]
+    return min(usable)[1] if usable else ""

@@ -1,0 +1,218 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the networks, secrets and configs of a project, and checks its volumes and env files. No I/O."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterable, Iterator
+
+from ...resources import blobs, networks
+from ...resources.patch import labels_of, read
+from ...resources.stack import KINDS, NAMESPACE
+from ..changes import CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from ..data.project_folders import is_data
+from ..desired import ALLOW_EMPTY, EMPTY, Desired, Json, Options
+from ..state import State, mounts_in
+
+Names = dict[str, dict[str, str]]
+"""For "secrets" and "configs": the name in the cluster of each key in the file."""
+_VERSION = re.compile(r"_v\d+$")
+_UNSET = {"internal": False, "attachable": False, "ipv6": False, "driver_options": {}}
+
+
+def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -> Names:
+    """Add the objects that services refer to."""
+    for key in {entry["name"]: key for key, entry in desired.networks.items() if not entry["external"]}.values():
+        _network(desired.networks[key], desired.places[f"networks/{key}"], desired.stack_file, state, plan)
+    if not options.allow_empty and not desired.stack_file:
+        _review_env_files(desired, state, plan)
+    if not options.lenient:
+        _require_externals(desired, state, plan)
+    for short, given in desired.services.items():
+        for mount in (it for it in given["mounts"] if it["type"] == "volume" and "labels" in it and not is_data(it)):
+            if problem := _unreachable_setting(mount, state.spec(short), state):
+                plan.warnings.append(desired.at(short, "Mounts", problem))
+    return {
+        f"{kind}s": {key: _blob(kind, key, desired, state, options, plan) for key in desired.blobs(kind)}
+        for kind in KINDS
+    }
+
+
+def missing_externals(desired: Desired, state: State) -> Iterator[tuple[str, str, str]]:
+    """The place, kind and name of each external network, secret and config that the cluster has not shown."""
+    for kind in ("network", *KINDS):
+        entries, found = (
+            (desired.networks, state.networks) if kind == "network" else (desired.blobs(kind), state.blobs[kind])
+        )
+        mounted = {it.get("key") for given in desired.services.values() for it in given.get(f"{kind}s") or ()}
+        for key, entry in entries.items():
+            is_needed = kind == "network" or key in mounted or not desired.stack_file
+            if entry["external"] and is_needed and (name := entry["name"]) not in found:
+                yield desired.places[f"{kind}s/{key}"], kind, name
+
+
+def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
+    missing = "is declared as external, but the cluster does not have it. Create it first with"
+    for place, kind, name in missing_externals(desired, state):
+        tool = "swarm" if kind == "secret" else "swarm docker"
+        command = f"{tool} {kind} create " + (f"-d overlay {name}" if kind == "network" else f"{name} FILE")
+        plan.refusals.append(f"{place}: {kind} {name} {missing} `{command}`.")
+    managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
+    for short, step in () if desired.stack_file else desired.steps.items():  # Docker creates a missing volume
+        for name in sorted(state.volume_hosts.keys() & set(step["external"]) - managed):
+            if not any("Volume" in host for host in state.volume_hosts[name]):
+                silent = "".join(f" Cannot ask {it['Hostname']}: {it['Error']}." for it in state.volume_hosts[name])
+                text = f"volume {name} {missing} `swarm docker volume create {name}`.{silent}"
+                plan.refusals.append(desired.at(short, "Mounts", text))
+
+
+def _network(entry: Json, place: str, stack_file: bool, state: State, plan: Plan) -> None:
+    name, found = entry["name"], state.networks.get(entry["name"])
+    unset = {} if stack_file else _UNSET
+    params = {field.name: entry.get(field.name, unset.get(field.name)) for field in networks.FIELDS}
+    if found is None:
+        new = networks.network_plan(params, {})
+        plan.changes.append(CreateNetwork(name, networks.create_request(name, new.wanted), new.after, place))
+        return
+    # Projects may share a network. It keeps the label of the one that created it.
+    present = found if stack_file else {**found, "Labels": {**labels_of(found), NAMESPACE: state.stack}}
+    differing = networks.network_plan(params, present).after
+    text = (
+        f"{place}: network {name} exists and differs in {', '.join(sorted(differing))}. A network cannot be changed; "
+        f"give it another name, or remove it and its services first."
+    )
+    if any(value for option, value in differing.items() if option != "labels") or (differing and stack_file):
+        plan.refusals.append(text)
+    elif differing:
+        plan.warnings.append(text)
+
+
+def _unreachable_setting(mount: Json, current: Json | None, state: State) -> str:
+    """An engine uses a volume that exists as it is, whatever the mount says."""
+    name, driver = mount["source"], mount.get("driver_config") or {}
+    wanted = (driver.get("name") or "local").removesuffix(":latest"), driver.get("options") or {}
+    hosts = [
+        host["Hostname"]
+        for host in state.volume_hosts.get(name, [])
+        if "Volume" in host and "{{" not in str(wanted[1].values())
+        if (host["Volume"]["Driver"].removesuffix(":latest"), host["Volume"]["Options"] or {}) != wanted
+    ]
+    if hosts:
+        return (
+            f"volume {name} exists on {', '.join(hosts)} with another driver or other options, and tasks there use it "
+            f"as it is. Give it another name, or remove it on those hosts."
+        )
+    before = [read(it, "VolumeOptions.Labels") for it in mounts_in(current) if it.get("Source") == name]
+    return f"volume {name} exists, so it keeps its old labels" if before and mount["labels"] not in before else ""
+
+
+def _blob(kind: str, key: str, desired: Desired, state: State, options: Options, plan: Plan) -> str:
+    """Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, … Stacks that give the same
+    name share the numbers, but each project has its own versions."""
+    entry = desired.blobs(kind)[key]
+    if entry["external"]:
+        return str(entry["name"])
+    data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
+    versions = [(0, {}), *blobs.versions(entry["name"], state.blobs[kind].values())]
+    own = [it for it in versions if desired.stack_file or _is_own_version(kind, it[1], state)]
+    number, newest = own[-1] if options.versioned else (0, state.blobs[kind].get(entry["name"], {}))
+    is_comparable = newest and (desired.stack_file or (read(newest, "Spec.Templating.Name") or "") == templating)
+    verdict = blobs.compare(kind, newest, data) if is_comparable else blobs.DIFFERENT
+    number = versions[-1][0] + 1 if verdict == blobs.DIFFERENT else number
+    name, place = f"{entry['name']}_v{number}" if options.versioned else entry["name"], desired.places[f"{kind}s/{key}"]
+    is_guarded = not options.allow_empty and not desired.stack_file
+    if verdict == blobs.DIFFERENT and newest and is_guarded and _empties(kind, newest, data):
+        text = f"it is empty, but {kind} {newest['Spec']['Name']} has content. Fill it, or deploy with {ALLOW_EMPTY}."
+        plan.refusals.append(f"{place}: {text}")
+    if kind == "secret" and not newest and is_guarded and _is_blank(data) and _was_mounted(entry["name"], state):
+        text = "it is empty, but it may have had content before its services were removed"
+        plan.refusals.append(f"{place}: {text}. Fill it, or deploy with {ALLOW_EMPTY}.")
+    if verdict == blobs.DIFFERENT:
+        replaced = newest if newest and not options.versioned else None
+        if replaced and (users := blobs.users_of(kind, replaced, state.all_services)):
+            plan.refusals.append(
+                f"{place}: {kind} {name} has different content and is in use by {', '.join(users)}. The content of a "
+                f"{kind} cannot change. Set versioned: true, or use another name."
+            )
+        wanted = blobs.Wanted(entry["name"], data, entry["labels"], templating=templating)
+        if not any(isinstance(it, CreateBlob) and (it.kind, it.wanted) == (kind, wanted) for it in plan.changes):
+            plan.changes.append(CreateBlob(kind, name, wanted, place, replaced))
+    elif blobs.own_labels(newest) != entry["labels"]:
+        relabel = RelabelBlob(kind, name, newest, entry["labels"])
+        plan.changes += [] if relabel in plan.changes else [relabel]  # two keys may have one name
+    if verdict == blobs.UNKNOWN:
+        plan.warnings.append(
+            f"{place}: secret {name} was left unchanged, so this value is ignored: a deployment cannot compare what "
+            f"others have created. To use the value, give the secret another name."
+        )
+    return name
+
+
+def _is_own_version(kind: str, version: Json, state: State) -> bool:
+    """One without a stack counts too, unless it is a secret of unknown content that no service of this stack uses."""
+    labels = labels_of(version)
+    if NAMESPACE in labels:
+        return state.is_own(version)
+    if kind != "secret" or not version or blobs.CONTENT_LABEL in labels:
+        return True
+    return bool(blobs.users_of(kind, version, state.services.values()))
+
+
+def _is_blank(data: bytes) -> bool:
+    """`echo "$UNSET" > FILE` leaves a newline."""
+    return data == EMPTY or not data.strip()
+
+
+def _empties(kind: str, deployed: Json, data: bytes) -> bool:
+    return _is_blank(data) and all(blobs.compare(kind, deployed, blank) != blobs.SAME for blank in (EMPTY, b"\n"))
+
+
+def _was_mounted(secret: str, state: State) -> bool:
+    """The history does not tell a removed secret's content, and the volumes that stay may need it."""
+    mounted = (it for kept in state.departed.values() for it in kept["Blobs"] if it["Kind"] == "secret")
+    return any(_VERSION.sub("", it["Name"]) == secret for it in mounted)
+
+
+def _review_env_files(desired: Desired, state: State, plan: Plan) -> None:
+    for short, step in desired.steps.items():
+        spec = state.spec(short) or read(state.departed.get(state.full(short)), "Spec")
+        deployed = {it.partition("=")[0] for it in read(spec, "TaskTemplate.ContainerSpec.Env") or []}
+        lost = ", ".join(sorted(deployed - set(desired.services[short].get("env") or ())))
+        for text in step.get("blank_env_files", ()) if lost else ():
+            plan.refusals.append(f"{text}, and the service would lose {lost}. Fill it, or deploy with {ALLOW_EMPTY}.")
+        for text in step.get("replaced_env_files", ())[:1] if lost else ():  # `swarm env rm` looks the same
+            plan.warnings.append(
+                f"{text}, and the service loses {lost}, which the cluster does not store. If another machine's file "
+                f"has that, import it there and deploy again."
+            )
+
+
+def is_backup_password(secret: str, services: Iterable[Json]) -> bool:
+    """Whether it is a version of a service's backup password. A former one may be all that opens the backups."""
+    used = {_VERSION.sub("", labels_of(it).get(blobs.BACKUP_PASSWORD, "")) for it in services}
+    return _VERSION.sub("", secret) in used
+
+
+def plan_removals(desired: Desired, state: State, names: Names, options: Options, plan: Plan) -> None:
+    """Add the old versions of secrets and configs, and with `prune` the networks, that no service will use."""
+    gone = {it.name for it in plan.changes if isinstance(it, Remove)} | {it.name for it in plan.services.values()}
+    future = [it for it in state.all_services if it["Spec"]["Name"] not in gone]
+    future += [{"Spec": change.spec} for change in plan.services.values()]
+    wanted = {kind: set(names[f"{kind}s"].values()) for kind in KINDS}
+    wanted["network"] = {entry["name"] for entry in desired.networks.values()}
+    for kind, items in (*state.blobs.items(), ("network", state.networks if options.prune else {})):
+        for name in (name for name, item in items.items() if state.is_own(item) and name not in wanted[kind]):
+            item = items[name]
+            users = networks.users_of(item["Id"], future) if kind == "network" else blobs.users_of(kind, item, future)
+            opens_backups = name in state.backup_passwords or (
+                not desired.stack_file and is_backup_password(name, future)
+            )
+            if kind == "secret" and desired.services and opens_backups:
+                continue
+            if not users or not desired.services:  # the removal of a stack fails if something must stay
+                plan.changes.append(Remove(kind, name, item))
+            elif desired.stack_file:
+                plan.warnings.append(f"{kind} {name} was kept: it is in use by {', '.join(users)}")

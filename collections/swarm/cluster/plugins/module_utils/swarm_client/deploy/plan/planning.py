@@ -1,0 +1,213 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Computes the plan from what the user asks for and what the cluster has. No I/O."""
+
+from __future__ import annotations
+
+import graphlib
+import itertools
+
+from ...resources import volumes
+from ...resources.patch import labels_of, read
+from ...resources.service import IMAGE
+from ...resources.service_values import mode_of
+from ...resources.stack import password_warnings
+from ...resources.stack_successors import PRUNE, hands_over, inherited_data, is_in_the_way, second_writer, shares_data
+from ...rules.label_rules import Place
+from ...rules.label_table import TABLE
+from ..changes import BuildImage, DeclareService, Plan, Remove
+from ..checks import ownership
+from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
+from ..data.kept_folders import Folders
+from ..desired import ALLOW_EMPTY, Desired, Json, Options
+from ..state import LEVEL, Image, State, mounts_in
+from ..traffic import guards, public_ports, route_moves
+from . import hosts
+from .objects import plan_objects, plan_removals
+from .services import plan_service
+from .stack_files import plan_stack_file
+
+_ONCE = 'Write restart: "no" if it should run once'
+
+
+def make_plan(desired: Desired, state: State, options: Options) -> Plan:
+    """The changes that take the cluster from `state` to `desired`."""
+    plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
+    plan.refusals += backup_plans.stack_file_refusals(desired) if desired.stack_file else []
+    plan.warnings += [*guards.losses(plan), *guards.of_older_agents(state, plan)]
+    plan.warnings += public_ports.open_databases(desired, state, plan)
+    if options.drop_writes:
+        plan.warnings += writes.losses(state, plan)
+    else:
+        plan.refusals += writes.refusals(state, plan)
+    return plan
+
+
+def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
+    plan = Plan(unread=[short for short, image in state.images.items() if image.is_unread])
+    known = set(map(desired.full, (*desired.services, *desired.inactive)))
+    orphans = {name: service for name, service in state.services.items() if name not in known}
+    missing = {digest: build for digest, build in desired.builds.items() if digest not in state.built}
+    plan.changes += [BuildImage(digest, it["tags"], it["folder"], "taken" in it) for digest, it in missing.items()]
+    ownership.review(desired, state, options, plan)
+    _review_builds(desired, state, options, plan)
+    _review_strays(desired, state, plan)
+    project_folders.review(desired, state, plan)
+    merges.review(desired, state, options, plan)
+    names = plan_objects(desired, state, options, plan)
+    declared = {}
+    for short, given in _with_storage(desired, state, set() if options.prune else set(orphans), plan).items():
+        given["mounts"] = [merges.completed(short, mount, desired, state, options) for mount in given["mounts"]]
+        if _keeps_its_mode(short, desired, state, plan) and (
+            change := plan_service(short, given, names, desired, state)
+        ):
+            declared[short] = change
+            plan.warnings += password_warnings(change.name, state.spec(short), change.spec)
+    needs = merges.after_donors(desired, state)
+    backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
+    plan.needs = start_order(needs, declared)
+    add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
+    route_moves.review(needs, state, plan)
+    backup_plans.add_backups(backups, plan)
+    gaps.review(desired, state, options, plan)
+    if options.wait:  # otherwise a rollback may need the old versions
+        plan_removals(desired, state, names, options, plan)
+    _tell_about_restarts(desired, state, plan)
+    plan.notes += public_ports.openings(state, plan)
+    if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
+        plan.warnings.append("all services see the aliases under links until all hosts are upgraded")
+    return plan
+
+
+def labels_above_level(desired: Desired, state: State, plan: Plan) -> list[str]:
+    """A refusal for each new label that the cluster is too old for. Its agents might store it and ignore it."""
+    refusals = []
+    for short, change in plan.services.items() if state.manager else ():
+        present = labels_of(state.spec(short) or {})
+        for name, value in labels_of(change.spec).items():
+            label = TABLE.find(name, Place.SERVICE)
+            if label and present.get(name) != value and label.level_for(value) > max(state.level, 1):
+                text = f"the label {name} needs feature level {label.level_for(value)}; upgrade all hosts first"
+                refusals.append(desired.at(short, "Labels", text))
+    return refusals
+
+
+def _review_builds(desired: Desired, state: State, options: Options, plan: Plan) -> None:
+    """A build without the files that git has not fetched must not replace one that may have them."""
+    for short, step in desired.steps.items():
+        if not step["build"]:
+            continue
+        deployed, reference = read(state.spec(short), IMAGE), state.images[short].reference
+        for text in desired.builds[step["build"]].get("placeholders", ()):
+            if deployed and deployed != reference and not options.allow_empty:
+                plan.refusals.append(desired.at(short, "", f"{text}, or deploy with {ALLOW_EMPTY}"))
+            else:
+                plan.warnings.append(desired.at(short, "", text))
+
+
+def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
+    """A service that has such a path of the hosts may have data there, so it keeps the path."""
+    for stray in desired.strays:
+        short, source, relative = stray["service"], stray["source"], stray["relative"]
+        spec = state.spec(short) or read(state.departed.get(desired.full(short)), "Spec")
+        fact = f"{stray['place']}: $PWD gives {source}, which is outside the project's folder"
+        advice = f"To send this machine's files, write {relative}. For a path on the hosts, write it without $PWD."
+        if any((mount.get("Type"), mount.get("Source")) == ("bind", source) for mount in mounts_in(spec)):
+            plan.warnings.append(f"{fact}. The service keeps that path on the hosts, and no file is sent. {advice}")
+        else:
+            plan.refusals.append(f"{fact}, so it would be a path on the hosts, without your files. {advice}")
+
+
+def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> bool:
+    name, current, wanted = desired.full(short), state.spec(short), desired.services[short]["mode"]
+    if current is None or mode_of(current) == wanted:
+        return True
+    text = f"service {name} is {mode_of(current)} and cannot become {wanted}"
+    advice = f"Remove it first with `swarm down {short}`, which ends its tasks."
+    plan.refusals.append(desired.at(short, "Mode", f"{text}. {advice}"))
+    return False
+
+
+def _with_storage(desired: Desired, state: State, untouched: set[str], plan: Plan) -> dict[str, Json]:
+    """Each service's options with its kept folders, the label for its volumes, and its fixed host."""
+    whole = desired.whole or desired  # services that share a volume get one decision, whichever of them are deployed
+    users = [storage.User.of(it, whole.full(it), whole.services[it], step) for it, step in whole.steps.items()]
+    owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= volumes.LEVEL else None
+    if owners is None and any(user.volumes for user in users):
+        plan.warnings.append("volumes are not managed until all hosts are upgraded, so their services stay on one host")
+    folders = {
+        short: Folders.of(whole.full(short), given, state.spec(short), state.images.get(short, Image("")).folders)
+        for short, given in whole.services.items()
+    }
+    users, keeping, warnings = storage.with_folders(users, folders, owners, state.level)
+    keeping = {short: it for short, it in keeping.items() if short in desired.services}
+    plan.kept_folders = [entry for it in keeping.values() for entry in it.described()]
+    staying = untouched.union(map(desired.full, (*desired.inactive, *plan.unread)))
+    mounted = {name for user in users for name in user.names}
+    warnings += kept_folders.left_over(desired.name, state.volumes, mounted, keeping.values(), staying)
+    decision = storage.decide(users, owners).among(desired.services)
+    plan.warnings += [*warnings, *decision.warnings]
+    managed = [user for user in users if decision.manages(user) and user.name in desired.services]
+    specs = {short: spec for short in desired.services if (spec := state.spec(short))}
+    plan.adoptions = storage.adoptions(managed, specs, owners or {})
+    plan.volumes = {name for user in managed for name in user.names}
+
+    found = {
+        short: keeping[short].mounted(desired.name) if short in keeping else dict(it)
+        for short, it in desired.services.items()
+    }
+    for short, label in decision.labels.items():
+        found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
+    for short, host in hosts.choose(desired, state, decision.pinned, plan).items():
+        found[short]["placement"] = {
+            **found[short]["placement"],
+            "constraints": [storage.ON_HOST + host] if host else None,
+        }
+    return found
+
+
+def start_order(needs: dict[str, dict[str, str]], declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
+    """A service waits for its dependencies, and for one that gives it a port or a route. If those two conflict, the
+    cluster's check names the port."""
+    for giver, taker in itertools.permutations(declared.values(), 2):
+        if giver.current and hands_over(giver.current["Spec"], giver.spec, taker.spec):
+            trial = {**needs, taker.short: {**needs[taker.short], giver.short: "healthy"}}
+            try:
+                graphlib.TopologicalSorter(trial).prepare()
+            except graphlib.CycleError:
+                continue
+            needs = trial
+    return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+
+
+def add_services(declared: list[DeclareService], orphans: dict[str, Json], options: Options, plan: Plan) -> None:
+    """Add the changes in their order, and the removals of the services that the stack should no longer have."""
+    removals = []
+    for name, orphan in orphans.items():
+        if options.prune:
+            successors = tuple(it.short for it in declared if is_in_the_way(orphan["Spec"], it.spec))
+            leaves_data = any(shares_data(orphan["Spec"], it.spec) for it in declared)
+            removals.append(Remove("service", name, orphan, successors, leaves_data))
+            continue
+        plan.warnings.append(f"service {name} is not in the files; {PRUNE} removes it")
+        for new in (change for change in declared if change.current is None):
+            if source := inherited_data(orphan["Spec"], new.spec):
+                plan.refusals.append(second_writer(new.name, name, source))
+    for change in declared:
+        plan.changes += [*(it for it in removals if it.successors[:1] == (change.short,)), change]
+    plan.changes += [it for it in removals if not it.successors]
+
+
+def _tell_about_restarts(desired: Desired, state: State, plan: Plan) -> None:
+    """Without `restart`, Compose runs a container once, and the cluster runs it again whenever it ends."""
+    unstated = {short: state.service(short) for short, it in desired.services.items() if "restart_config" not in it}
+    for short, service in unstated.items():
+        if service and any(read(task, "Status.State") == "complete" for task in state.tasks_of(service)):
+            text = (
+                f"it has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else restart: always."
+            )
+            plan.warnings.append(desired.at(short, "", text))
+    signs = ("publish", "healthcheck")  # of a server
+    if new := [it for it, service in unstated.items() if not service and not any(map(desired.services[it].get, signs))]:
+        plan.notes.append(f"A service without restart runs again whenever it ends: {', '.join(new)}. {_ONCE}.")

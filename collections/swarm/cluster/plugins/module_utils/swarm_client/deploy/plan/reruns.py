@@ -1,0 +1,46 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Decides whether a job must run again because the stack has other data than in its last run. No I/O.
+
+A job seldom mounts the data that it migrates, so all volumes of the stack count. Its label remembers the generation of
+each one whose first data has been replaced.
+"""
+
+from __future__ import annotations
+
+from ...resources.patch import labels_of, read
+from .. import progress
+from ..desired import Desired, Json
+from ..state import State, mounts_in
+
+DATA_LABEL = "swarm.deploy.data"
+
+
+def follows_data(spec: Json) -> bool:
+    """Whether a deployment runs this service to its end."""
+    is_active = read(spec, "Mode.Replicated.Replicas") != 0 and progress.CRON_LABEL not in labels_of(spec)
+    return is_active and progress.runs_once({"Spec": spec})
+
+
+def data_label(current: Json | None, state: State) -> str:
+    """The label for the stack's present data. It changes only if a volume has new data."""
+    pairs = (entry.partition("=") for entry in labels_of(current or {}).get(DATA_LABEL, "").split(",") if entry)
+    seen = {name: generation for name, _sign, generation in pairs}
+    for volume in state.volumes:
+        is_own = volume.get("Stack") == state.stack or not state.services.keys().isdisjoint(volume["Services"])
+        generation = volume.get("DataGeneration", 0)
+        if is_own and (generation > 1 or (generation and volume["Name"] in seen)):
+            seen[volume["Name"]] = str(generation)
+    return ",".join(f"{name}={generation}" for name, generation in sorted(seen.items()))
+
+
+def gets_other_volume(short: str, desired: Desired, state: State) -> bool:
+    """Whether a service that the job needs is about to mount a volume that it does not have now."""
+    needed = list(desired.steps[short]["after"])
+    for other in needed:
+        mounted = {mount.get("Source") for mount in mounts_in(state.spec(other))}
+        if not mounted.issuperset(desired.steps[other]["volumes"]):
+            return True
+        needed.extend(desired.steps[other]["after"].keys() - set(needed))
+    return False

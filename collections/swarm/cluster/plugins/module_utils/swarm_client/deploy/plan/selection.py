@@ -1,0 +1,145 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Narrows a deployment to the services that the user names. No I/O.
+
+The other services become inactive, like those of another profile. Dependencies stay in the plan, so that the rollout
+waits for them. The deployment is refused if it would change a service that is not named, or that service's data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from ...api.client import ClientError
+from ...resources import blobs, volumes
+from ...resources.patch import labels_of, read
+from ...resources.stack_successors import PRUNE, same_data
+from ..changes import Plan
+from ..data.backup_plans import named_before
+from ..data.project_folders import PATH
+from ..desired import Desired, Json, Step
+from ..state import FILES, State, mounts_in
+
+
+def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune: bool = False) -> Desired:
+    """The part of a project that these services need; all of it without names. Raises ClientError."""
+    named = list(dict.fromkeys(name.replace(".", "-") for name in names))
+    if named and prune:
+        raise ClientError("a deployment of named services removes none", remedy=f"use {PRUNE} without names")
+    for name in named:
+        if name in whole.inactive:
+            remedy = "name one of its profiles with --profile (profiles in Ansible)"
+            raise ClientError(f"service {name} is in no active profile", remedy=remedy)
+        if name not in whole.services:
+            raise ClientError(f"the project has no service {name!r}; it has {', '.join(whole.services)}")
+    if not named or set(named) == set(whole.services):
+        return whole
+    chosen = set(named) if no_deps else _reached(named, lambda short: whole.steps[short]["after"])
+    services = {short: given for short, given in whole.services.items() if short in chosen}
+    steps = {short: _waiting_only_for(chosen, whole.steps[short]) for short in services}
+    mounts = [mount for given in services.values() for mount in given["mounts"]]
+    paths = {mount.get("labels", {}).get(PATH) for mount in mounts}
+    joined = {network["name"] for given in services.values() for network in given["networks"]}
+    digests = _digests(whole, steps.values(), mounts)
+    return replace(
+        whole,
+        whole=whole,
+        named=named,
+        services=services,
+        steps=steps,
+        inactive=[*whole.inactive, *(short for short in whole.services if short not in chosen)],
+        networks={key: entry for key, entry in whole.networks.items() if entry["name"] in joined},
+        secrets=_used(whole, "secret", services.values()),
+        configs=_used(whole, "config", services.values()),
+        builds={digest: recipe for digest, recipe in whole.builds.items() if digest in digests},
+        folders=[folder for folder in whole.folders if folder["path"] in paths],
+        gaps=[gap for gap in whole.gaps if gap["service"] in chosen],
+        strays=[stray for stray in whole.strays if stray["service"] in chosen],
+    )
+
+
+def _reached(first: Iterable[str], following: Callable[[str], Iterable[str]]) -> set[str]:
+    reached, due = set(first), list(first)
+    while due:
+        found = set(following(due.pop())) - reached
+        reached |= found
+        due += found
+    return reached
+
+
+def _waiting_only_for(chosen: set[str], step: Step) -> Step:
+    narrow = step.copy()
+    narrow["after"] = {short: condition for short, condition in step["after"].items() if short in chosen}
+    return narrow
+
+
+def _digests(whole: Desired, steps: Iterable[Step], mounts: list[Json]) -> set[str]:
+    """Those of the services' images, of their bases, and of the mounted folders."""
+    used = [step["build"] for step in steps]
+    for mount in mounts:
+        used += [mount.get("source"), mount.get("labels", {}).get(FILES)]
+    return _reached([it for it in whole.builds if it in used], lambda digest: whole.builds[digest]["bases"])
+
+
+def _used(whole: Desired, kind: str, services: Iterable[Json]) -> dict[str, Json]:
+    """The secrets or configs that these services mount, or name in a label."""
+    keys: set[str] = set()
+    for given in services:
+        keys.update(entry["key"] for entry in given.get(f"{kind}s") or ())
+        for label in blobs.secret_labels(given["labels"]) if kind == "secret" else ():
+            keys.update(key.strip() for key in given["labels"][label].split(","))
+    return {key: entry for key, entry in whole.blobs(kind).items() if key in keys}
+
+
+def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
+    """Why the named services cannot be deployed alone. Adds a note about the others."""
+    if desired.whole is None:
+        return []
+    others = [short for short in desired.whole.services if short not in desired.named]
+    plan.notes.append(f"This deploys only {', '.join(desired.named)}. Left as they are: {', '.join(others)}.")
+    found = []
+    if changed := [short for short in plan.services if short not in desired.named]:
+        needed = ", ".join(changed)
+        is_new = any(not _runs(state.spec(short)) for short in changed)
+        otherwise = "" if is_new else ", or leave that as it is with --no-deps (no_deps in Ansible)"
+        found.append(f"the named services depend on {needed}, which would change too. Also name {needed}{otherwise}.")
+    for short in (it for it in others if it not in desired.services):
+        reasons = _ties(short, desired.whole, state, plan)
+        found += [f"{reason}. Also name {short}." for reason in reasons]
+    return [*found, *_renames(desired.whole, state, plan)]
+
+
+def _renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
+    """`start` or a rollback would bring a stopped service back beside the one that has its data now."""
+    known = {*whole.services, *whole.inactive}
+    specs = {state.short(name): service["Spec"] for name, service in state.services.items()}
+    stopped = {short: spec for short, spec in specs.items() if short not in known and not _runs(spec)}
+    for new in (change for change in plan.services.values() if change.current is None):
+        for old, spec in stopped.items():
+            if source := same_data(spec, new.spec):
+                yield f"{new.short} gets {source} from {old}, which is not in the files. Deploy all, with {PRUNE}."
+
+
+def _runs(spec: Json | None) -> bool:
+    return spec is not None and read(spec, "Mode.Replicated.Replicas") != 0
+
+
+def _ties(other: str, whole: Desired, state: State, plan: Plan) -> Iterator[str]:
+    """Why the plan cannot leave this service out."""
+    spec = state.spec(other)
+    labels = labels_of(spec or {})
+    new_backups = set(named_before(whole.services[other]["labels"])) - set(named_before(labels))
+    for short in plan.services:
+        if other in whole.steps[short]["after"] and not _runs(spec):
+            yield f"the tasks of {short} would wait for {other}, which does not run"
+        if short in new_backups:
+            yield f"the files ask for a backup of {other} before {short}, but {other} lacks that label so far"
+    becoming_managed = plan.volumes - {volume["Name"] for volume in state.volumes}
+    for volume in dict.fromkeys(mount.get("Source", "") for mount in mounts_in(spec)):
+        files = state.volume_files.get(volume)
+        if files and (files.changed or files.removed or files.conflicts):
+            yield f"{other} also mounts volume {volume}, whose files would change"
+        if volume in becoming_managed and labels.get(volumes.LABEL) not in (volumes.MANAGED, volumes.SHARED):
+            yield f"{other} also mounts volume {volume}, which would become managed"

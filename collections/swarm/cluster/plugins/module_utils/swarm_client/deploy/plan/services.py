@@ -1,0 +1,125 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the spec of one service. No I/O."""
+
+from __future__ import annotations
+
+from ...resources import patch, volumes
+from ...resources.patch import labels_of, read, write
+from ...resources.registry_logins import LOGIN_LABEL
+from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan
+from ...resources.service_values import image_name
+from ...resources.stack import PAUSED, full_params
+from .. import progress
+from ..changes import DeclareService, Repeat
+from ..desired import COMPOSE_LABEL, Desired, Json
+from ..state import BUILDS, LEVEL, Image, State
+from . import reruns
+from .objects import Names
+
+LINKS_LABEL = "swarm.task.links"
+
+
+def plan_service(short: str, given: Json, names: Names, desired: Desired, state: State) -> DeclareService | None:
+    """The change that gives a service these options; None if it needs none."""
+    name, service, current = desired.full(short), state.service(short), state.spec(short)
+    params, present = _params(short, given, names, state), labels_of(current or {})
+    _add_links(short, params, desired, state)
+    repeat = repeat_of(service, state) if service else None
+    if reruns.follows_data(_change(name, params, current, state.images[short]).wanted):
+        if label := reruns.data_label(current, state):
+            params["labels"][reruns.DATA_LABEL] = label
+        has_new_data = label != present.get(reruns.DATA_LABEL, "") or reruns.gets_other_volume(short, desired, state)
+        repeat = Repeat.NEW_DATA if service and has_new_data else repeat
+    # Any update runs a job again. Our own label and new credentials are no reason for that.
+    is_old_job = params["mode"].endswith("-job") and service is not None and not repeat
+    if is_old_job and COMPOSE_LABEL not in present and not _change(name, params, current, state.images[short]).changed:
+        return None
+    if state.level >= LEVEL:
+        params["labels"].setdefault(COMPOSE_LABEL, "true")
+    return _declared(short, params, repeat, state, is_old_job)
+
+
+def plan_stack_service(short: str, names: Names, desired: Desired, state: State) -> DeclareService | None:
+    """The same for a service of a stack file."""
+    is_paused = read(state.service(short), "UpdateStatus.State") in PAUSED
+    params = _params(short, desired.services[short], names, state)
+    return _declared(short, params, Repeat.PAUSED if is_paused else None, state, is_old_job=False)
+
+
+def _params(short: str, given: Json, names: Names, state: State) -> Json:
+    params = _with_ids(full_params(state.full(short), given, names), state)
+    if labels_of(state.spec(short) or {}).get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
+        params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
+    return params
+
+
+def _declared(short: str, params: Json, repeat: Repeat | None, state: State, is_old_job: bool) -> DeclareService | None:
+    name, service, current = state.full(short), state.service(short), state.spec(short)
+    change, login = _change(name, params, current, state.images[short]), state.images[short].login
+    if login and login != labels_of(current or {}).get(LOGIN_LABEL) and (change.changed or not is_old_job):
+        change.wanted["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
+    before, after = dict(change.before), dict(change.after)
+    if repeat is Repeat.PAUSED and change.changed:  # any update ends the pause
+        repeat = None
+    if repeat:
+        force(change)
+    return DeclareService(short, name, change.wanted, service, before, after, repeat) if change.changed else None
+
+
+def _with_ids(params: Json, state: State) -> Json:
+    """A network that does not exist yet keeps its name. Such a secret or config gets an empty id."""
+    joined = [{**it, "name": state.networks.get(it["name"], {}).get("Id", it["name"])} for it in params["networks"]]
+    found = {**params, "networks": joined}
+    for option, (kind, _path, prefix) in REFERENCES.items():
+        known = state.blobs[kind.lower()]
+        found[option] = [
+            reference_to(it, kind, known.get(it["name"], {}).get("ID", ""), prefix) for it in params[option]
+        ]
+    return found
+
+
+def _add_links(short: str, params: Json, desired: Desired, state: State) -> None:
+    """Older agents know only aliases that all services see. A service keeps such an alias while no other needs it,
+    because its removal would restart the service."""
+    links = [link for step in (desired.whole or desired).steps.values() for link in step["links"].items()]
+    aliases = [alias for alias, target in links if target == short]
+    if state.level >= LEVEL:
+        joined = read(state.spec(short), "TaskTemplate.Networks") or []
+        kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
+        aliases = [alias for alias in aliases if alias in kept]
+        if own := [f"{alias}={desired.full(it)}" for alias, it in sorted(desired.steps[short]["links"].items())]:
+            params["labels"][LINKS_LABEL] = ",".join(filter(None, [params["labels"].get(LINKS_LABEL), *own]))
+    for network in (it for it in params["networks"] if it["aliases"]):
+        network["aliases"] = [
+            *network["aliases"],
+            *(it for it in dict.fromkeys(aliases) if it not in network["aliases"]),
+        ]
+
+
+def _change(name: str, params: Json, current: Json | None, image: Image) -> patch.Plan:
+    old, unbuilt = read(current, IMAGE), image_name(params["image"])
+    if old and all(it.startswith(BUILDS) for it in (old, image.reference or old)):  # that name is not the declared one
+        params = {**params, "image": old.partition("@")[0]}
+    change: patch.Plan = service_plan(name, params, current, whole=True)
+    if image.reference != old:
+        write(change.wanted, IMAGE, image.reference or unbuilt)
+        if "image" not in change.after or not image.reference:
+            change.before["image"], change.after["image"] = old, image.reference or f"{unbuilt} (new build)"
+        if image.platforms and read(params, "placement.platforms") is None:
+            write(change.wanted, PLATFORMS, image.platforms)
+    return change
+
+
+def repeat_of(service: Json, state: State) -> Repeat | None:
+    """Why a service needs new tasks even with the same spec."""
+    if progress.CRON_LABEL in labels_of(service):
+        return None
+    ended = progress.ended_slots(service, state.tasks_of(service))
+    if set(ended) - {"complete"}:
+        return Repeat.FAILED
+    # Older agents would roll an update back if its task exits, so there only a clear case counts.
+    if ended and (progress.serves(service) or (state.level >= LEVEL and not progress.runs_once(service))):
+        return Repeat.STOPPED
+    return Repeat.PAUSED if not ended and read(service, "UpdateStatus.State") in PAUSED else None

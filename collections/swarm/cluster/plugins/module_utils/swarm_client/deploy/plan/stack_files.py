@@ -1,0 +1,51 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans a stack file, which means what it means to `docker stack deploy`. No I/O.
+
+Its services get no labels, volumes or hosts from us. They change in the file's order, and none waits for another.
+A file without services removes the stack.
+"""
+
+from __future__ import annotations
+
+from ...resources import repositories
+from ...resources.stack import password_warnings
+from ...resources.stack_successors import inherited_data, is_in_the_way, second_writer, shares_data
+from ..changes import Plan, Remove
+from ..checks import ownership
+from ..desired import Desired, Options
+from ..state import State
+from ..traffic import route_moves
+from .objects import plan_objects, plan_removals
+from .services import plan_stack_service
+
+
+def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
+    """The changes in the order in which they are sent."""
+    plan, trespasses = Plan(), Plan()
+    ownership.review_objects(desired, state, trespasses, Options())
+    plan.warnings += [*trespasses.warnings, *trespasses.refusals]
+    # As with Docker, its name alone chooses the stack.
+    if "Source" in options.origin and (mismatch := repositories.mismatch(desired.name, options.origin, state.history)):
+        plan.warnings.append(f"{mismatch}. They get its services and its data.")
+    names = plan_objects(desired, state, options, plan)
+    known = set(map(desired.full, desired.services))
+    orphans = {name: service for name, service in state.services.items() if name not in known}
+    for short in desired.services:
+        change = plan_stack_service(short, names, desired, state)
+        spec = change.spec if change else state.spec(short) or {}
+        for name, orphan in list(orphans.items()):
+            if options.prune and is_in_the_way(orphan["Spec"], spec):
+                has_data = shares_data(orphan["Spec"], orphan["Spec"])  # a later service of the file may get it
+                plan.changes.append(Remove("service", name, orphans.pop(name), (short,), has_data))
+            elif not state.service(short) and (source := inherited_data(orphan["Spec"], spec)):
+                plan.warnings.append(second_writer(desired.full(short), name, source))
+        if change:
+            plan.changes.append(change)
+            plan.warnings += password_warnings(change.name, state.spec(short), spec)
+    if options.prune:
+        plan.changes += [Remove("service", name, orphan) for name, orphan in orphans.items()]
+        plan_removals(desired, state, names, options, plan)
+    route_moves.review(None, state, plan)
+    return plan

@@ -1,0 +1,218 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Decides from snapshots of the API how far one service of a deployment is. No I/O; the caller gives the time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Any
+
+from ..resources import rollout
+from ..resources.patch import labels_of, read
+from ..resources.routes import HOST_LABEL
+from ..resources.service_values import mode_of
+from .desired import Json
+
+WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
+"""A service that is UP has all its tasks. It is READY when they have lasted. One that is LIVE has all its new tasks,
+but its update can still be rolled back, so its dependents wait."""
+HOLD = 2.0
+"""Seconds that a new task without a health check must last. Most programs that cannot start exit sooner."""
+SETTLED = timedelta(minutes=1)  # after this time without a change, a service's failed tasks are history
+GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
+ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
+ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned", "remove")
+CRON_LABEL = "swarm.job.cron"
+
+
+@dataclass(frozen=True)
+class Status:
+    """A service's state, a line that describes it, and its task counts. `started`: others can reach its new version."""
+
+    state: str
+    text: str
+    running: int = 0
+    desired: int = 0
+    started: bool = False
+
+
+def current_run(service: Json, tasks: list[Json]) -> list[Json]:
+    """Return the tasks of a job's current run. For other services, that is all tasks."""
+    iteration = read(service, "JobStatus.JobIteration.Index") or 0
+    return [task for task in tasks if (read(task, "JobIteration.Index") or 0) == iteration]
+
+
+def is_finite(service: Json) -> bool:
+    """Whether the service's tasks may end without being replaced."""
+    condition = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") or "any"
+    attempts = read(service, "Spec.TaskTemplate.RestartPolicy.MaxAttempts")
+    return bool(mode_of(service["Spec"]).endswith("-job") or condition != "any" or attempts)
+
+
+def serves(service: Json) -> bool:
+    """Whether clients expect the service to answer."""
+    is_public = read(service, "Spec.EndpointSpec.Ports") or HOST_LABEL in labels_of(service)
+    return bool(is_public) and not mode_of(service["Spec"]).endswith("-job")
+
+
+def _has_health_check(service: Json) -> bool:
+    return bool((read(service, "Spec.TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"])[0] != "NONE")
+
+
+def runs_once(service: Json) -> bool:
+    """Whether exit code 0 means that its work is done, and not that a server has stopped."""
+    is_final = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") == "none"
+    return mode_of(service["Spec"]).endswith("-job") or (
+        is_final and not serves(service) and not _has_health_check(service)
+    )
+
+
+def is_early(task: Json) -> bool:
+    """Whether a task's container runs and waits for its health check."""
+    is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
+    return is_starting and bool(read(task, "Status.ContainerStatus.PID"))
+
+
+def is_rolled_back(service: Json) -> bool:
+    """Whether the service has its previous spec again."""
+    return str(read(service, "UpdateStatus.State")).startswith("rollback")
+
+
+def ended_slots(service: Json, tasks: list[Json]) -> list[str]:
+    """For a finite service, the last state in each slot whose tasks have all ended."""
+    slots: dict[object, list[str]] = {}
+    is_global = mode_of(service["Spec"]).startswith("global")
+    for task in sorted(current_run(service, tasks), key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])):
+        if task["DesiredState"] != "remove":
+            state = task["Status"]["State"]  # on a lost host, it stays "running"
+            state = "shutdown" if task["DesiredState"] == "shutdown" and state not in ENDED else state
+            slots.setdefault(task.get("NodeID") if is_global else task.get("Slot"), []).append(state)
+    ended = [states[-1] for states in slots.values() if set(states) <= set(ENDED)]
+    # Only a replica's slot must be filled: a global service may have left a node for good, and a job may still run.
+    counts = mode_of(service["Spec"]) == "replicated" or len(ended) == len(slots)
+    return ended if is_finite(service) and counts else []
+
+
+def outcome(service: Json, tasks: list[Json]) -> str:
+    """Return READY or FAILED if all tasks of a finite service have ended, and "" otherwise."""
+    ended = ended_slots(service, tasks)
+    if not ended or any(task["Status"]["State"] not in ENDED for task in current_run(service, tasks)):
+        return ""
+    return READY if set(ended) == {"complete"} else FAILED
+
+
+@dataclass
+class Watch:
+    """Follows one service. `changed`: this run updated it. `earlier`: the ids of tasks that had ended before.
+    `settled`: the ids of tasks whose state is old."""
+
+    changed: bool
+    earlier: frozenset[str]
+    settled: frozenset[str] = frozenset()
+    _ended: dict[str, Any] = field(default_factory=dict)
+    _marker: object = None
+    _since: float = 0.0
+
+    def status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
+        """Return the status. `tasks` are those with the service's newest spec."""
+        if CRON_LABEL in labels_of(service):
+            return Status(READY, "scheduled")
+        if not self.changed and read(service, "UpdateStatus.State") == "rollback_completed":
+            service = {**service, "UpdateStatus": {}}  # the file describes what the rollback restored
+        verdict, ended = rollout.evaluate(service, tasks, nodes), outcome(service, tasks)
+        is_job = mode_of(service["Spec"]).endswith("-job")
+        state, text = self._job(verdict, ended, now) if is_job else self._service(service, tasks, verdict, ended, now)
+        reason = _reason(service, current_run(service, tasks), self.earlier) if state == WORKING else ""
+        started = state == WORKING and not is_rolled_back(service) and any(map(is_early, tasks))
+        done = verdict.desired if state == ended == READY else verdict.running
+        return Status(state, f"{text}: {reason}" if reason else text, done, verdict.desired, started)
+
+    def _lasted(self, marker: object, now: float) -> float:
+        """Return for how many seconds the situation has been the same."""
+        if marker != self._marker:
+            self._marker, self._since = marker, now
+        return now - self._since
+
+    def _job(self, verdict: rollout.Verdict, ended: str, now: float) -> tuple[str, str]:
+        if verdict.kind == rollout.DONE:
+            return READY, "completed"
+        if self._lasted(ended, now) >= GIVEN_UP and ended == FAILED:
+            return FAILED, "the job failed"
+        return WORKING, f"{verdict.running}/{verdict.desired} completed"
+
+    def _service(
+        self, service: Json, tasks: list[Json], verdict: rollout.Verdict, ended: str, now: float
+    ) -> tuple[str, str]:
+        update = read(service, "UpdateStatus.State") or ""
+        counts = f"{verdict.running}/{verdict.desired} running"
+        lasted = self._lasted((verdict.kind, verdict.marker, ended), now)
+        if ended == READY and not is_rolled_back(service) and not serves(service):
+            return READY, "exited with code 0"
+        if verdict.kind == rollout.FAILED:
+            return FAILED, rollout.ENDED_BADLY[update]
+        if update == "rollback_started":
+            return WORKING, "rolling back"
+        if ended == FAILED and lasted >= GIVEN_UP:
+            return FAILED, "its tasks failed, and its restart policy allows no further attempt"
+        if ended == READY and lasted >= GIVEN_UP:
+            return FAILED, "it exited with code 0, so nothing answers on its ports"
+        if problem := self._keeps_ending(tasks):
+            return FAILED, problem
+        # It takes two polls: after a rollback between the requests of one, the old tasks pass for the newest.
+        if update == "updating" and 0 < verdict.running == verdict.desired and lasted:
+            healthy = f"serves, {verdict.running}/{verdict.desired} healthy"
+            fact = healthy if _has_health_check(service) else f"has started, {counts}"
+            return LIVE, f"the new version {fact}; watching for failures"
+        if verdict.kind == rollout.PROGRESS or any(task["DesiredState"] == "ready" for task in tasks):
+            return WORKING, f"{verdict.running}/{verdict.desired} updated" if update == "updating" else counts
+        if verdict.kind == rollout.DONE and self.changed:
+            return READY, counts
+        if not verdict.running and verdict.kind == rollout.STEADY and lasted >= HOLD:
+            return READY, "no node matches its constraints"
+        return (READY if lasted >= self._hold(service, tasks) else UP), counts
+
+    def _hold(self, service: Json, tasks: list[Json]) -> float:
+        may_crash = has_exited(tasks) and any(task["ID"] not in self.settled for task in tasks)
+        return HOLD if may_crash or (self.changed and (not _has_health_check(service) or not tasks)) else 0.0
+
+    def _keeps_ending(self, tasks: list[Json]) -> str:
+        ended = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected", "complete")]
+        self._ended.update({task["ID"]: task.get("Slot") or task.get("NodeID") for task in ended})
+        slots = Counter(slot for task, slot in self._ended.items() if task not in self.earlier)
+        if max(slots.values(), default=0) < ATTEMPTS:
+            return ""
+        if all(task["Status"]["State"] == "complete" for task in ended):
+            return f'its task exited with code 0 {ATTEMPTS} times; if it is meant to run once, write restart: "no"'
+        return f"its task failed {ATTEMPTS} times"
+
+
+def ended_ids(tasks: list[Json]) -> frozenset[str]:
+    """Return the ids of the tasks that have ended."""
+    return frozenset(task["ID"] for task in tasks if task["Status"]["State"] in ENDED)
+
+
+def has_exited(tasks: list[Json]) -> bool:
+    """Whether one of the tasks has ended by itself."""
+    return any(task["Status"]["State"] in ("failed", "complete") for task in tasks)
+
+
+def settled_ids(tasks: list[Json], now: str) -> frozenset[str]:
+    """Return the ids of the tasks whose state is old. `now` is the cluster's time, because the user's may differ."""
+    limit = (datetime.fromisoformat(now[:19]) - SETTLED).isoformat()
+    return frozenset(task["ID"] for task in tasks if (task["Status"].get("Timestamp") or now) < limit)
+
+
+def _reason(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
+    """Say what the newest task that is not running does or waits for."""
+    message = read(service, "UpdateStatus.Message") or ""
+    if "waiting for" in message:
+        return str(message)
+    others = [task for task in tasks if task["Status"]["State"] not in ("running", "shutdown", "complete")]
+    others = [task for task in others if task["ID"] not in earlier]
+    if not others:
+        return ""
+    task = max(others, key=lambda task: (bool(task["Status"].get("Err")), task["Version"]["Index"]))
+    return str(task["Status"].get("Err") or ("not healthy yet" if is_early(task) else task["Status"]["State"]))

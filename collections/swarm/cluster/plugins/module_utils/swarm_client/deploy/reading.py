@@ -1,0 +1,183 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Reads the `State` for a project from the cluster and its registries. It changes nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ..api.client import ApiError, Client
+from ..resources import history, networks, patch, volumes
+from ..resources.declare import Access
+from ..resources.patch import labels_of, read, write
+from ..resources.registry_logins import LOGIN_LABEL
+from ..resources.service import IMAGE, PLATFORMS, Services
+from ..resources.service_values import image_name
+from ..resources.stack import KINDS, NAMESPACE
+from .checks.ownership import is_declared
+from .data import folder_reading
+from .data.backup_plans import BEFORE
+from .data.kept_folders import may_have_data
+from .data.project_folders import path_of
+from .data.storage import User
+from .desired import LOCAL, Desired, Json, Options
+from .image import platforms
+from .image.images import BuiltImages, declared_folders, for_each, images_in, reference_to
+from .state import LEVEL, Image, State, mounts_in, of_stack, repository_of
+
+
+def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bool = False) -> dict[str, str]:
+    """The kind of each folder that the stack has deployed, by path. The translation of its files depends on them."""
+    access = Access(client, lenient, 0)
+    state = read_stack(access, stack)
+    if any(path_of(stack, volume["Name"]) and not volume["Services"] for volume in state.volumes):
+        state = with_departed(access, replace(state, history=history.read_history(client, stack, state.level)))
+    return folder_reading.recall(client, state, read_only)
+
+
+def read_stack(access: Access, stack: str) -> State:
+    """The part of the state that does not depend on the files."""
+    cluster = access.ask("/swarm")
+    if cluster is None:
+        return State(stack)
+    level = volumes.level_of(access.client)
+    managed = volumes.managed_volumes(access.client) if level >= volumes.LEVEL else []
+    return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed)
+
+
+def read_state(access: Access, services: Services, built: BuiltImages, desired: Desired, options: Options) -> State:
+    """Raises ClientError."""
+    state = read_stack(access, desired.name)
+    manager = read(access.ask("/info", {}), "Swarm.NodeID") or ""
+    built.look_up(images_in(state.services.values(), "Spec"))
+    state = replace(
+        state,
+        manager=manager,
+        nodes=access.ask("/nodes", []),
+        tasks=access.ask("/tasks", [], filters=of_stack(desired.name)),
+        networks=_networks(access, desired, options),
+        blobs={kind: _blobs(access, kind, desired) for kind in KINDS},
+        built=dict(built.found),
+        history=history.read_history(access.client, desired.name, state.level if manager else 0),
+    )
+    state = _with_builder(access, desired, state, options)
+    if not all(map(state.service, desired.services)):
+        state = with_departed(access, state)
+    images = {short: _image(services, desired, short, state, options) for short in desired.services}
+    if not state.manager or state.level < LEVEL:
+        return replace(state, images=images)
+    asking = [short for short, given in desired.services.items() if not desired.stack_file and may_have_data(given)]
+    declared = _folders_of_builds(desired, state, images)
+    references = {images[it].reference for it in asking} - {"", *declared}
+    declared |= for_each(lambda it: declared_folders(services.client_for(it), it), references)
+    for short in asking:
+        folders = declared.get(images[short].reference)
+        images[short] = replace(images[short], folders=folders, is_unread=folders is None)
+    hosts, stacks = _volume_hosts(access, desired, state), _volume_stacks(access, desired, state)
+    state = replace(state, unmanaged_data=_unmanaged_data(access, desired, state))
+    files, written = folder_reading.read_folders(access.client, desired, state)
+    return replace(state, images=images, volume_hosts=hosts, volume_stacks=stacks, volume_files=files, written=written)
+
+
+def _folders_of_builds(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:
+    """The VOLUMEs of the builds that the engine has described, by reference. Busy hosts may not answer about them."""
+    found: dict[str, list[str] | None] = {}
+    for short, image in images.items():
+        built = state.built.get(desired.steps[short]["build"] or "", {})
+        if config := built.get("Config"):  # an access key gets none
+            found[image.reference] = sorted(config.get("Volumes") or ())
+    return found
+
+
+def _with_builder(access: Access, desired: Desired, state: State, options: Options) -> State:
+    """The state with its builder, if an image is to be built."""
+    if all(digest in state.built or it["folder"] or "taken" in it for digest, it in desired.builds.items()):
+        return state
+    if options.builder == LOCAL:
+        return replace(state, build_platform=platforms.parsed(options.local_platform()))
+    if options.builder_socket:
+        node = access.client.get(f"/nodes/{options.builder}")
+    else:  # in check mode, a chosen host may not exist yet
+        node = next((it for it in state.nodes if it["ID"] == state.manager and not options.builder), {})
+    return replace(state, build_node=node, build_platform=platforms.of_node(node))
+
+
+def with_departed(access: Access, state: State) -> State:
+    """The state with the services that have gone since the last kept deployment."""
+    kept = [it for it in state.history if it["Kept"]]
+    former = history.services_in(access.client, kept[-1]) if kept else {}
+    return replace(state, departed={name: former[name] for name in sorted(former.keys() - state.services.keys())})
+
+
+def _networks(access: Access, desired: Desired, options: Options) -> dict[str, Json]:
+    own = access.ask("/networks", [], filters=of_stack(desired.name)) if options.prune else []
+    names = {entry["name"] for given in desired.services.values() for entry in given["networks"]}
+    named = {name: network for name in sorted(names) if (network := networks.find(access, name))}
+    return {**{network["Name"]: network for network in own}, **named}
+
+
+def _blobs(access: Access, kind: str, desired: Desired) -> dict[str, Json]:
+    found = access.ask(f"/{kind}s", [], filters=of_stack(desired.name))
+    own = f"{desired.name}_"  # the filter matches prefixes
+    if names := {own if it["name"].startswith(own) else it["name"]: True for it in desired.blobs(kind).values()}:
+        found += access.ask(f"/{kind}s", [], filters={"name": names})
+    return {item["Spec"]["Name"]: item for item in found}
+
+
+def _volume_hosts(access: Access, desired: Desired, state: State) -> dict[str, list[Json]]:
+    names = {name for step in desired.steps.values() for name in step["external"]}
+    names.update(it["source"] for given in desired.services.values() for it in given["mounts"] if "driver_config" in it)
+    deployed = (mount for service in state.services.values() for mount in mounts_in(service["Spec"]))
+    names.update(mount.get("Source", "") for mount in deployed if read(mount, "VolumeOptions.DriverConfig"))
+    return _hosts_of(access, names)
+
+
+def _volume_stacks(access: Access, desired: Desired, state: State) -> dict[str, str]:
+    """Only the engines know the stack of an unmanaged volume that no service mounts."""
+    declared = {it["source"] for given in desired.services.values() for it in given["mounts"] if is_declared(it)}
+    fixed = {name for name in declared if not name.startswith((f"{desired.name}_", f"{desired.name}."))}
+    found = {}
+    for name, hosts in _hosts_of(access, fixed - {volume["Name"] for volume in state.volumes}).items():
+        if stacks := {labels_of(host["Volume"]).get(NAMESPACE, "") for host in hosts if "Volume" in host} - {""}:
+            found[name] = desired.name if desired.name in stacks else min(stacks)
+    return found
+
+
+def _unmanaged_data(access: Access, desired: Desired, state: State) -> frozenset[str]:
+    """A first deployment may find data, as from `docker compose up`."""
+    names: set[str] = set()
+    for short, given in desired.services.items():
+        if not desired.stack_file and BEFORE in given["labels"]:
+            names |= User.of(short, desired.full(short), given, desired.steps[short]).names
+    found = _hosts_of(access, names - {volume["Name"] for volume in state.volumes})
+    return frozenset(name for name, hosts in found.items() if any("Volume" in host for host in hosts))
+
+
+def _hosts_of(access: Access, names: set[str]) -> dict[str, list[Json]]:
+    found = {}
+    for name in sorted(names):
+        try:
+            found[name] = access.client.get(f"/swarm-agent/v1/volume-hosts/{name}")
+        except ApiError as error:
+            if error.status not in (400, 404):  # a template, or a plugin's own kind of name
+                raise
+    return found
+
+
+def _image(services: Services, desired: Desired, short: str, state: State, options: Options) -> Image:
+    given, step, current = desired.services[short], desired.steps[short], state.spec(short)
+    declared, old = given["image"], read(current, IMAGE) or ""
+    if step["build"]:
+        built = state.built.get(step["build"]) or {}
+        own = f"{repository_of(desired.name)}:{step['build']}"
+        reference = reference_to(own, declared, built["Id"], old, options) if built else ""
+        return Image(reference, platforms.of_build(step["build"], desired, state))
+    is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
+    pin = patch.Plan({"Labels": labels_of(current or {})}, after={} if is_same else {"image": declared})
+    write(pin.wanted, IMAGE, old if is_same else declared)
+    write(pin.wanted, PLATFORMS, read(current, PLATFORMS) if is_same and "@" in old else None)
+    resolve = "always" if step["pull"] else options.resolve_image
+    services.pin(pin, current, declared, resolve, given["placement"]["platforms"])
+    services.log_in(pin)
+    return Image(read(pin.wanted, IMAGE), read(pin.wanted, PLATFORMS), pin.wanted["Labels"].get(LOGIN_LABEL, ""))

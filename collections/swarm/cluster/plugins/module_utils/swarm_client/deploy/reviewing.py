@@ -1,0 +1,111 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The checks of a deployment's plan. They run for each preview, and under the lock of each run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from ..api import caller
+from ..api.client import Client, ClientError
+from ..resources import repositories
+from ..resources.service import Services
+from .changes import Plan
+from .checking import hidden_externals, refusals_of
+from .checks import ancestry, former_name, neighbours, variables
+from .data import new_volumes
+from .desired import Desired, Options
+from .image import platforms
+from .plan import selection
+from .plan.planning import labels_above_level
+from .rollout.fetching import NewImages, closed_to_key, review_taken
+from .state import State
+
+
+@dataclass(frozen=True)
+class Review:
+    """What a check may read. It may add notes and warnings to `plan`."""
+
+    client: Client
+    services: Services
+    desired: Desired
+    state: State
+    options: Options
+    plan: Plan
+
+
+Check = Callable[[Review], Iterable[str]]
+"""Returns its refusals."""
+
+
+def _uses_key(review: Review) -> bool:
+    return bool(review.state.manager and review.state.level >= caller.LEVEL and caller.key_of(review.client))
+
+
+def _of_neighbours(review: Review) -> list[str]:
+    neighbours.review(review.desired, review.state, review.options, review.plan)
+    if (unseen := neighbours.unseen(review.desired, review.state, review.plan)) and _uses_key(review):
+        review.plan.warnings += unseen
+    return []  # it adds them to the plan
+
+
+def _of_the_cluster(review: Review) -> list[str]:
+    desired, state, plan = review.desired, review.state, review.plan
+    refusals = refusals_of(review.client, plan, desired.at) if state.manager else []
+    if not refusals or any("is not known" in text for text in refusals):  # an older agent's words
+        refusals = labels_above_level(desired, state, plan) or refusals
+    if refusals and desired.stack_file and not review.options.lenient and not _uses_key(review):
+        plan.warnings += refusals  # the real request decides: it accepts a service whose tasks cannot start
+        return []
+    return refusals
+
+
+CHECKS: list[Check] = [
+    _of_neighbours,
+    lambda it: selection.refusals(it.desired, it.state, it.plan),
+    lambda it: [] if it.options.lenient else hidden_externals(it.client, it.desired, it.state),
+    lambda it: ancestry.refusals(it.desired, it.state, it.options, it.plan),
+    lambda it: former_name.refusals(it.desired, it.state, it.plan),
+    lambda it: review_taken(it.desired, it.plan),
+    lambda it: closed_to_key(it.services, it.desired, it.state, it.options),
+    lambda it: variables.review(it.desired, it.state, it.options, it.plan),
+]
+"""All of them run, and their refusals hold in check mode too."""
+
+CLUSTER_CHECKS: list[Check] = [
+    _of_the_cluster,
+    lambda it: new_volumes.refusals(it.desired, it.state, it.plan),
+    lambda it: platforms.review(it.desired, it.state, it.options, it.plan),
+    lambda it: NewImages(it.services, it.desired, it.state, it.plan).refusals(),
+]
+"""Each runs only if nothing is refused yet. In check mode they warn: earlier tasks may remove the causes."""
+
+
+def check_plan(review: Review, warnings: list[str]) -> None:
+    """Add the plan's warnings to `warnings`. Raises ClientError with its refusals."""
+    desired, options, plan = review.desired, review.options, review.plan
+    is_foreign = not repositories.is_same(options.origin, review.state.history)
+    if is_foreign and not options.take_over and not desired.stack_file:
+        plan.warnings.clear()  # they would advise changes to another project's stack
+    for check in CHECKS:
+        plan.refusals += check(review)
+    refusals = plan.refusals
+    for check in CLUSTER_CHECKS:
+        refusals = refusals or list(check(review))
+    values = desired.variables.get("confidential", {})
+    refusals = [variables.masked(text, values) for text in refusals]
+    warnings += [variables.masked(text, values) for text in plan.warnings]
+    if options.lenient and not plan.refusals:
+        warnings += [f"the cluster would refuse this now: {text}" for text in refusals]
+    elif refusals:
+        _drop_image_warnings(desired, refusals, warnings)
+        raise ClientError("\n".join(dict.fromkeys(refusals)))
+
+
+def _drop_image_warnings(desired: Desired, refusals: list[str], warnings: list[str]) -> None:
+    """No host will run an image that is refused. A hint about credentials stays."""
+    images = {given["image"] for given in desired.services.values()}
+    refused = tuple(f"cannot resolve image {it}: " for it in images if any(it in text for text in refusals))
+    warnings[:] = [text for text in warnings if not text.startswith(refused) or "No credentials" in text]

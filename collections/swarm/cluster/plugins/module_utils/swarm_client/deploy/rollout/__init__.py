@@ -1,0 +1,1 @@
+"""Applies the changes of a plan, and waits until the services are ready."""

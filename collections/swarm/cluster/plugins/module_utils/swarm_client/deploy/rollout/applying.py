@@ -1,0 +1,121 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Sends the changes of a plan to the cluster, one at a time."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+from collections.abc import Callable
+
+from ...api.client import ApiError, ClientError
+from ...resources import blobs, networks, volumes
+from ...resources.declare import ATTEMPTS, Access
+from ...resources.patch import read
+from ...resources.service import Services
+from ..changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
+from ..data.backing_up import BackupMaker
+from ..desired import Json, Options
+from ..progress import ENDED
+from .lock import Lock
+
+
+class Applier:
+    """Appends each change to `done` when the cluster has it. The methods raise ClientError."""
+
+    def __init__(
+        self,
+        access: Access,
+        services: Services,
+        lock: Lock,
+        options: Options,
+        done: list[Change],
+        backups: BackupMaker | None = None,
+    ) -> None:
+        self._access, self._client, self._services = access, access.client, services
+        self._lock, self._options, self._done, self._backups = lock, options, done, backups
+        self._ids: dict[tuple[str, str], str] = {}  # of new secrets and configs, by kind and name
+
+    def apply(self, change: Change) -> None:
+        """Carry out a change, unless that has happened."""
+        if any(change is other for other in self._done):
+            return
+        self._lock.confirm()
+        match change:
+            case CreateNetwork():
+                networks.create(self._access, change.name, change.request)
+            case CreateBlob(kind, name, wanted):
+                if change.replaces:
+                    self._client.delete(f"/{kind}s/{change.replaces['ID']}")
+                created = self._client.post(f"/{kind}s/create", blobs.create_request(kind, name, wanted))
+                self._ids[kind, name] = created["ID"]
+            case RelabelBlob(kind, _name, found, labels):
+                spec = blobs.relabelled(found, labels)
+                self._client.post(f"/{kind}s/{found['ID']}/update", spec, version=found["Version"]["Index"])
+            case Revive():
+                self._client.post(f"/swarm-agent/v1/retired/{change.id}/revive", {"Name": change.name})
+            case DeclareService():
+                self._declare(change)
+            case Remove("service"):
+                self._remove_service(change)
+            case Remove("network"):
+                networks.remove(self._access, change.found)
+            case Remove():
+                self._client.delete(f"/{change.kind}s/{change.found['ID']}")
+        self._done.append(change)
+
+    def back_up(self, change: BackUp, tell: Callable[[str], None]) -> None:
+        """Make a backup, unless that has happened. `tell` gets its steps."""
+        if change in self._done:
+            return
+        if self._backups is None:
+            raise ClientError("only a deployment can make backups")
+        self._lock.confirm()
+        self._backups.make(change, tell)
+        self._done.append(change)
+
+    def began(self) -> str:
+        """When the lock was taken, by the cluster's clock."""
+        return str(self._lock.confirm()["CreatedAt"])
+
+    def adopt(self, hosts: dict[str, str]) -> None:
+        """Name the hosts that have the data of these volumes."""
+        for name, host in hosts.items():
+            # If that host is down or lacks the volume, the cluster searches for it, and says what it found.
+            with contextlib.suppress(ApiError):
+                self._client.post(f"{volumes.PATH}/{name}/adopt", {"Node": host})
+
+    def _remove_service(self, change: Remove) -> None:
+        """A successor must not become a second writer. Only its host can end a task, so a wait for a lost host would
+        leave the stack without either service."""
+        if change.leaves_data and (hosts := self._lost_hosts_of(change.found)):
+            raise ClientError(
+                f"{change.name} stays, because it may still write to its data on {', '.join(hosts)}, which is down. "
+                f"Deploy again when that host is back or removed from the cluster."
+            )
+        wait = bool(change.successors) or self._options.wait
+        self._services.remove(change.found, wait, self._options.timeout, skip_lost=not change.leaves_data)
+
+    def _lost_hosts_of(self, service: Json) -> list[str]:
+        tasks = self._client.get("/tasks", filters={"service": {service["ID"]: True}})
+        used = {task.get("NodeID") for task in tasks if task["Status"]["State"] not in ENDED}
+        lost = (it for it in self._client.get("/nodes") if it["ID"] in used and read(it, "Status.State") == "down")
+        return sorted(read(it, "Description.Hostname") or it["ID"] for it in lost)
+
+    def _declare(self, change: DeclareService) -> None:
+        spec, service = copy.deepcopy(change.spec), change.current
+        for word in ("Secret", "Config"):
+            for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
+                entry[f"{word}ID"] = self._ids.get((word.lower(), entry[f"{word}Name"]), entry[f"{word}ID"])
+        for left in reversed(range(ATTEMPTS)):
+            try:
+                self._services.send(service, spec, shares_routes=change.shares_routes)
+            except ApiError as error:
+                if not error.conflict or not left:
+                    raise
+                service = self._services.find(change.name)  # the spec is complete, so it fits any version
+                if service and spec.get("Mode") == read(change.current, "Spec.Mode"):
+                    spec["Mode"] = service["Spec"]["Mode"]  # another client may have scaled it
+            else:
+                return

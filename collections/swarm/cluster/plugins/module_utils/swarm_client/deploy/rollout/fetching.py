@@ -1,0 +1,135 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Makes sure of a service's new image while its old tasks still run."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from ...api.client import ApiError, ClientError
+from ...resources.patch import read
+from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
+from ...resources.service_values import image_name
+from ..changes import BackUp, DeclareService, Plan, Remove
+from ..data.writes import running
+from ..desired import Desired, Json, Options
+from ..image.images import images_in, is_on_a_host, pull_image
+from ..image.platforms import mismatch, suited
+from ..progress import READY, WAITING, Status
+from ..state import State
+from .rolling import awaited
+
+NEXT = "/swarm-agent/v1/images/next"
+
+
+class NewImages:
+    """The images that a plan puts in the place of others. The methods raise ClientError."""
+
+    def __init__(self, services: Services, desired: Desired, state: State, plan: Plan) -> None:
+        self._services, self._desired, self._state = services, desired, state
+        self._removals = [it for it in plan.changes if isinstance(it, Remove)]
+        self._successors = {short for it in self._removals for short in it.successors}
+        self._changes = [it for it in plan.services.values() if self._replaces(it) and state.images[it.short].reference]
+
+    def _replaces(self, change: DeclareService) -> bool:
+        if self._desired.stack_file and not self._stops_a_task(change):  # Docker accepts an image that comes later
+            return False
+        if change.current is None:
+            return change.short in self._successors
+        return any(read(change.spec, path) != read(change.current["Spec"], path) for path in (IMAGE, PLATFORMS))
+
+    def _stops_a_task(self, change: DeclareService) -> bool:
+        ending = [change.current, *(it.found for it in self._removals if change.short in it.successors)]
+        return any(task["ServiceID"] == it["ID"] for task in running(self._state) for it in ending if it)
+
+    def refusals(self) -> Iterator[str]:
+        """The images that nobody has, or that do not suit the hosts. It pulls nothing."""
+        for change in self._changes:
+            if problem := self._problem(change):
+                yield self._desired.at(change.short, "Image", f"{problem}. No service was changed.")
+
+    def pull(self) -> list[str]:
+        """Pull to the manager for the services that stop first: a registry may know a name and still refuse its
+        layers. Returns the images."""
+        manager = [node for node in self._state.nodes if node["ID"] == self._state.manager]
+        pulled = []
+        for change in self._changes:
+            image = read(change.spec, IMAGE)
+            stops_first = read(change.spec, "UpdateConfig.Order") != "start-first" or change.short in self._successors
+            if not stops_first or self._is_on_a_host(image):
+                continue
+            if not suited(manager, self._offered(image)):  # its engine would refuse it
+                continue
+            try:
+                pull_image(self._services.client_for(image), image if "@" in image else image_name(image))
+            except ClientError as error:
+                text = f"cannot pull {image}: {error.reason.rstrip('.')}. No service was changed."
+                raise ClientError(self._desired.at(change.short, "Image", text)) from None
+            pulled.append(image)
+        return pulled
+
+    def _problem(self, change: DeclareService) -> str:
+        image, offered = read(change.spec, IMAGE), []
+        try:
+            offered = [] if self._desired.steps[change.short]["build"] else self._offered(image)
+        except ApiError as error:
+            if not self._is_on_a_host(image):
+                fact = f"no host has {image}, and its registry does not give it ({error.reason.rstrip('.')})"
+                return f"{fact}; check the name and the login"
+        problem = mismatch(change.spec, offered, self._state)
+        return problem and f"{problem}; choose another image or platform"
+
+    def _offered(self, image: str) -> list[Json]:
+        return list(platforms_of(self._services.client_for(image).get(f"/distribution/{image}/json")))
+
+    def _is_on_a_host(self, image: str) -> bool:
+        return is_on_a_host(self._services.client_for(image), image)
+
+
+def announce(services: Services, plan: Plan) -> None:
+    """Let the hosts fetch new images before their tasks' turn. It only saves time, so it may fail, as it does with an
+    older agent."""
+    with contextlib.suppress(ClientError):
+        for change in plan.services.values():
+            is_new = images_in([{"Spec": change.spec}], "Spec") - images_in([change.current or {}], "Spec")
+            if is_new and _has_to_wait(change, plan):
+                services.client_for(read(change.spec, IMAGE)).post(NEXT, change.spec)
+
+
+def _has_to_wait(change: DeclareService, plan: Plan) -> bool:
+    """Whether a task comes after another service, a backup or another replica."""
+    at_first = {short: Status(WAITING if short in plan.services else READY, "") for short in plan.needs}
+    is_backed_up = any(isinstance(it, BackUp) and change.short in it.before for it in plan.changes)
+    replicas = read(change.spec, "Mode.Replicated.Replicas") or 0
+    is_rolling = change.current is not None and (replicas > 1 or "Global" in change.spec["Mode"])
+    return is_rolling or is_backed_up or bool(awaited(change.short, plan.needs, at_first))
+
+
+def review_taken(desired: Desired, plan: Plan) -> list[str]:
+    """Say which images --no-build takes. Nothing proves that one is the build of the files. It refuses nothing."""
+    for recipe in desired.builds.values():
+        if taken := recipe.get("taken"):
+            subject = f"{', '.join(recipe['tags'])} ({taken['id'].removeprefix('sha256:')[:12]}, {taken['built']})"
+            plan.notes.append(f"The deployment takes this machine's image {subject}.")
+            if taken["newer"]:
+                plan.warnings.append(f"the image {subject} is older than {taken['newer']}, so it may lack changes")
+    for short, names in desired.variables.get("stored_arguments", {}).items():
+        if names and "taken" in desired.builds[desired.steps[short]["build"] or ""]:
+            plan.warnings.append(
+                f"the image of {short} may lack {', '.join(names)}: Docker does not read build arguments from the "
+                f"cluster. Build it from the output of `swarm config --stored`, or leave out --no-build."
+            )
+    return []
+
+
+def closed_to_key(services: Services, desired: Desired, state: State, options: Options) -> Iterator[str]:
+    """The new images that an access key may not use. Only the hosts' engines can tell."""
+    for short, image in state.images.items() if options.uses_key else ():
+        if not desired.steps[short]["build"] and image.reference != read(state.spec(short), IMAGE):
+            try:
+                services.client_for(image.reference).get(f"/distribution/{image.reference}/json")
+            except ApiError as error:
+                if error.status == 403 and error.kind:
+                    yield desired.at(short, "Image", error.reason)

@@ -1,0 +1,111 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Lets one deployment of a stack run at a time.
+
+The lock is a config, because only one client can create a name, in every release. Its holder updates it every few
+seconds. A client that sees no update for EXPIRY seconds removes it. So no two clocks are compared.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import getpass
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+
+from ...api.client import ApiError, Client, ClientError
+from ...resources.patch import labels_of
+from ..desired import Json
+
+EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
+HOLDER = "swarm.deploy.holder"
+
+
+def this_user() -> str:
+    """Who deploys."""
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        user = str(os.getuid())
+    return f"{user}@{socket.gethostname()}"
+
+
+def _find(client: Client, term: str) -> Json | None:
+    try:
+        return dict(client.get(f"/configs/{term}"))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return None
+
+
+class Lock:
+    """A lock that this client has taken."""
+
+    def __init__(self, client: Client, config_id: str) -> None:
+        self._client, self._id = client, config_id
+
+    def confirm(self) -> Json:
+        """Raise ClientError unless this client still has the lock. It may have slept, as a laptop does."""
+        config = _find(self._client, self._id)
+        if config is None:
+            raise ClientError("this deployment has lost its lock, so another one may have overtaken it; deploy again")
+        return config
+
+    def renew_until(self, over: threading.Event) -> None:
+        """Show that this client is alive."""
+        while not over.wait(RENEWAL):
+            with contextlib.suppress(ClientError):
+                config = self.confirm()
+                self._client.post(f"/configs/{self._id}/update", config["Spec"], version=config["Version"]["Index"])
+
+
+@contextlib.contextmanager
+def locked(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> Iterator[Lock]:
+    """Hold a stack's lock. `waiting` is told about each other holder. Raises ClientError after `timeout` seconds."""
+    config_id = _take(client, stack, timeout, waiting)
+    lock, over = Lock(client, config_id), threading.Event()
+    threading.Thread(target=lock.renew_until, args=(over,), daemon=True).start()
+    try:
+        yield lock
+    finally:
+        over.set()
+        with contextlib.suppress(ClientError):  # it expires
+            client.delete(f"/configs/{config_id}")
+
+
+def _take(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> str:
+    name, me = f"{stack[:52]}.deploy-lock", f"{this_user()} (process {os.getpid()})"
+    body = {"Name": name, "Labels": {HOLDER: me}, "Data": base64.b64encode(me.encode()).decode()}
+    deadline = time.monotonic() + max(timeout, 2 * EXPIRY)
+    while True:
+        if other := _find(client, name):  # a read comes first, because it waits out an election
+            since = other["CreatedAt"][:19].replace("T", " ")
+            text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since} UTC"
+            waiting(text)
+            if not _outwait(client, other, deadline):
+                raise ClientError(f"{text}, and has not finished; nothing was changed")
+        try:
+            return str(client.post("/configs/create", body)["ID"])
+        except ApiError as error:
+            if error.status != 409:
+                raise
+
+
+def _outwait(client: Client, config: Json, deadline: float) -> bool:
+    """Wait until this lock is gone or has expired. Returns False at the deadline."""
+    silence = 0.0  # it counts polls, so that the holder is not blamed for an election or for our own sleep
+    while time.monotonic() < deadline:
+        time.sleep(POLL)
+        if (now := _find(client, config["ID"])) is None:
+            return True
+        silence, config = silence + POLL if now["Version"] == config["Version"] else 0.0, now
+        if silence >= EXPIRY:
+            with contextlib.suppress(ApiError):  # another client was faster
+                client.delete(f"/configs/{config['ID']}")
+    return False

@@ -1,0 +1,112 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What a deployment tells at its end: where the application answers, or why a task failed."""
+
+from __future__ import annotations
+
+import struct
+
+from ...api.client import Client, ClientError
+from ...resources.patch import read
+from ..desired import Json
+from ..traffic.public_ports import limited_to
+
+LOG_LINES = 20
+
+
+def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> list[Json]:
+    """Return one entry for each published port, with the addresses of the hosts that answer on it."""
+    up = {node["ID"]: read(node, "Status.Addr") for node in nodes if read(node, "Status.State") == "ready"}
+    found = []
+    for service in sorted(services, key=lambda service: service["Spec"]["Name"]):
+        # The cluster keeps the order of the ports when it fills in their numbers.
+        pairs = zip(read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or [], strict=False)
+        ports = [
+            (port, limited_to(service, declared) or sorted(up.values()))
+            for declared, port in pairs
+            if port.get("PublishMode") != "host"
+        ]
+        for task in tasks:
+            if task["ServiceID"] == service["ID"] and task["Status"]["State"] == "running" and task["NodeID"] in up:
+                ports += [(port, [up[task["NodeID"]]]) for port in read(task, "Status.PortStatus.Ports") or []]
+        found += [
+            {
+                "service": service["Spec"]["Name"],
+                "hosts": answering,
+                "port": port.get("PublishedPort"),
+                "target": port.get("TargetPort"),
+                "protocol": port.get("Protocol") or "tcp",
+            }
+            for port, answering in ports
+        ]
+    return found
+
+
+def urls_of(routes: list[Json], services: set[str]) -> list[Json]:
+    """Return one entry for each route of these services."""
+    return [
+        {
+            "service": route["ServiceName"],
+            "url": f"https://{route['Host']}{route['Path'] or '/'}",
+            "state": route["State"],
+            "problems": [*route["Problems"], *route["Warnings"]],
+        }
+        for route in routes
+        if route["ServiceName"] in services
+    ]
+
+
+def failure_of(client: Client, service: Json, earlier: frozenset[str]) -> list[str]:
+    """Return the error and the last log lines of the task that best explains a service's failure."""
+    tasks = client.get("/tasks", filters={"service": {service["ID"]: True}})
+    tasks = [task for task in tasks if task["ID"] not in earlier and task["Status"]["State"] != "running"]
+    if not tasks:
+        return []
+    rank = {"failed": 3, "rejected": 3, "complete": 2, "starting": 2, "shutdown": 0}
+    task = max(tasks, key=lambda task: (rank.get(task["Status"]["State"], 1), task["Version"]["Index"]))
+    status = task["Status"]
+    hosts = {node["ID"]: read(node, "Description.Hostname") for node in client.get("/nodes")}
+    where = f" on {hosts[task['NodeID']]}" if task.get("NodeID") in hosts else ""
+    lines = [f"task {task['ID'][:12]}{where}: {status['State']}: {status.get('Err') or status.get('Message')}"]
+    if not (container := read(status, "ContainerStatus.ContainerID")):
+        return lines
+    lines += _probe(client, container)
+    log = _log(client, task)
+    return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]
+
+
+def _probe(client: Client, container: str) -> list[str]:
+    try:
+        probes = read(client.get(f"/containers/{container}/json"), "State.Health.Log") or []
+    except ClientError:  # the log's error says why
+        return []
+    if not probes or not probes[-1]["ExitCode"]:
+        return []
+    last = next(
+        (it for it in reversed(probes) if it["ExitCode"] > 0 and it["Output"]), probes[-1]
+    )  # a stop ends one too
+    return [
+        f"its health check failed with exit code {last['ExitCode']}{':' if last['Output'] else ''}",
+        *(f"  {line}" for line in last["Output"].splitlines()[-LOG_LINES:]),
+        "if it only needs more time to start, raise healthcheck.start_period and the deployment's timeout",
+    ]
+
+
+def _log(client: Client, task: Json) -> list[str]:
+    try:
+        data = client.call("GET", f"/tasks/{task['ID']}/logs", {"stdout": 1, "stderr": 1, "tail": LOG_LINES}, raw=True)
+    except ClientError as error:
+        return [f"(cannot read the log: {error})"]
+    if not read(task, "Spec.ContainerSpec.TTY"):
+        data = _without_frames(data)
+    return list(data.decode(errors="replace").splitlines())
+
+
+def _without_frames(data: bytes) -> bytes:
+    parts, position = [], 0
+    while position + 8 <= len(data):
+        (length,) = struct.unpack_from(">L", data, position + 4)
+        parts.append(data[position + 8 : position + 8 + length])
+        position += 8 + length
+    return b"".join(parts)

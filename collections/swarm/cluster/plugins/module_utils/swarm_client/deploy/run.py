@@ -1,0 +1,272 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Deploys a Compose project or a stack file: reads the cluster, plans, lets the cluster check the plan, and applies it.
+
+`swarm deploy` and swarm_stack both call this, and each shows the same values in its own way. No state
+is kept outside the cluster, so the next run continues an interrupted one. The package does not import Ansible.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from ..api.client import Client, ClientError
+from ..resources import history, repositories, volumes
+from ..resources.declare import Access
+from ..resources.routes import HOST_LABEL, route_list
+from ..resources.service import Services
+from ..resources.service_values import image_name
+from ..resources.stack_variables import VariablesChanged, digest_of, read_variables
+from ..rules.label_rules import IGNORED
+from .changes import BuildImage, Change, Plan
+from .checking import route_warnings
+from .checks import ancestry
+from .data import folder_reading, writes
+from .data.backing_up import BackupMaker
+from .data.project_folders import CONTENT
+from .desired import Desired, Json, Options
+from .image.build_limit import limited
+from .image.images import BuiltImages, image_ids, pull_image
+from .image.spares import await_spares
+from .plan.planning import make_plan
+from .progress import FAILED, READY, UP, Status
+from .reading import read_state
+from .reviewing import Review, check_plan
+from .rollout.applying import Applier
+from .rollout.fetching import NewImages, announce
+from .rollout.lock import Lock, locked
+from .rollout.reports import urls_of
+from .rollout.rolling import POLL, Rollout
+from .state import State, of_stack
+from .traffic import guards
+
+SETTLE_SECONDS = 20
+"""How long a deployment waits for the owners of volumes, and for certificates."""
+
+
+class Frontend(Protocol):
+    """The command or the module."""
+
+    def waiting(self, holder: str) -> None:
+        """Another deployment has the lock."""
+
+    def planned(self, plan: Plan) -> None:
+        """Called before any change, and again if new images have been read before any service changes."""
+
+    def build(self, digest: str, arguments: list[str]) -> str | None:
+        """An images.Builder."""
+
+    def progress(self, statuses: dict[str, Status]) -> None:
+        """Gets the status of all services, by their names in the file, several times a second."""
+
+
+@dataclass
+class Outcome:
+    """What a deployment has done and seen so far, also if it fails."""
+
+    plan: Plan = field(default_factory=Plan)
+    done: list[Change] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    statuses: dict[str, Status] = field(default_factory=dict)
+    addresses: list[Json] = field(default_factory=list)
+    urls: list[Json] = field(default_factory=list)
+    backups: list[Json] = field(default_factory=list)  # as in the history
+
+
+class Deployment:
+    """One run. The methods raise ClientError."""
+
+    def __init__(self, client: Client, desired: Desired, options: Options) -> None:
+        self.outcome = Outcome()
+        self._client, self._desired, self._options = client, desired, options
+        self._access = Access(client, options.lenient, options.timeout)
+        self._services = Services(client, options.lenient, options.logins, self.outcome.warnings)
+        self._images = BuiltImages(client, desired, options)
+
+    def preview(self) -> Plan:
+        """The checked plan. It changes nothing and takes no lock."""
+        if self._access.ask("/swarm"):
+            self._require_same_variables()
+        plan = self._plan()[1]
+        if unchanged := self._routed() - {change.name for change in plan.services.values()}:
+            self.outcome.warnings += route_warnings(self._client, plan, unchanged)
+        return plan
+
+    def run(self, frontend: Frontend) -> None:
+        """Deploy, and wait as the options say."""
+        with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
+            self._require_same_variables()
+            state, plan = self._plan()
+            frontend.planned(plan)
+            builds = [change for change in plan.changes if isinstance(change, BuildImage)]
+            if pulled := NewImages(self._services, self._desired, state, plan).pull():
+                self._images.note(Pulled=pulled)
+            origin, is_news = self._to_record(state)
+            recorder = history.Recorder(self._client, state.stack, origin, self.outcome.warnings)
+            with recorder.ending(history.success_of(self._options.wait)), self._handling_failure(lock):
+                recorder.resume(state.history)
+                if plan.changes or is_news:
+                    recorder.begin()
+                self._images.build(limited(frontend.build, self._client, state.build_node, self.outcome.warnings))
+                self.outcome.done += builds
+                if self._pull_unread(state, plan) or builds:
+                    state, plan = self._plan()
+                    frontend.planned(plan)
+                if self._desired.stack_file:
+                    self._submit(plan, lock)
+                    return
+                self._apply(state, plan, lock, recorder, frontend)
+                lock.confirm()
+            self._report(plan)
+            if self._options.wait:
+                built = {image["Id"] for image in self._images.found.values()}
+                self.outcome.warnings += await_spares(self._client, state, self._options.timeout, built)
+
+    def remove(self, frontend: Frontend) -> None:
+        """Remove the stack and its history. `desired` is an empty stack file, and the options prune."""
+        with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
+            state, plan = self._plan()
+            self._submit(plan, lock)
+            if state.history:
+                history.forget(self._client, state.stack)
+
+    def _require_same_variables(self) -> None:
+        """The files were read before the lock was taken. Their values must not undo a rotation since then."""
+        stack, digest = self._desired.name, self._desired.variables.get("digest")
+        if digest and digest != digest_of(read_variables(self._client, stack)):
+            raise VariablesChanged(
+                f"the stored variables of {stack} have changed since this deployment read them. Nothing was changed; "
+                f"deploy again."
+            )
+
+    def _to_record(self, state: State) -> tuple[Json, bool]:
+        """The origin for the history, and whether that needs it even if nothing changes."""
+        origin, known = self._options.origin, repositories.remembered(state.history)
+        if self._desired.stack_file:  # it may come from another repository
+            return {**origin, "Source": known, "Lineage": None}, False
+        source = repositories.to_remember(origin, state.history)
+        is_news = source != known or ancestry.is_new_commit(origin, state)
+        return {**origin, "Source": source}, is_news and state.level >= repositories.LEVEL
+
+    def _submit(self, plan: Plan, lock: Lock) -> None:
+        """Send all changes at once. The tasks of a stack file may fail until what they need is there, so they have
+        all of the time."""
+        applier = Applier(self._access, self._services, lock, self._options, self.outcome.done)
+        for change in plan.changes:
+            applier.apply(change)
+        deadline = time.monotonic() + self._options.timeout
+        for short in self._desired.services if self._options.wait else ():
+            left = max(deadline - time.monotonic(), 0)
+            verdict = self._services.wait(self._desired.full(short), short in plan.services, left)
+            self.outcome.statuses[short] = Status(READY, verdict.text, verdict.running, verdict.desired)
+        lock.confirm()
+
+    @contextlib.contextmanager
+    def _handling_failure(self, lock: Lock) -> Iterator[None]:
+        try:
+            yield
+        except ClientError:
+            with contextlib.suppress(ClientError):  # the first error matters
+                self.outcome.warnings += guards.still_missing(self.outcome.plan, self._own_services())
+                lock.confirm()
+                self._untag()
+            raise
+
+    def _plan(self) -> tuple[State, Plan]:
+        state = read_state(self._access, self._services, self._images, self._desired, self._options)
+        plan = self.outcome.plan = make_plan(self._desired, state, self._options)
+        review = Review(self._client, self._services, self._desired, state, self._options, plan)
+        check_plan(review, self.outcome.warnings)
+        return state, plan
+
+    def _pull_unread(self, state: State, plan: Plan) -> bool:
+        """Only an engine can tell which folders an image declares. A name that no registry knows has no digest."""
+        due = {state.images[short].reference for short in plan.unread if short in plan.services} - {""}
+        images = sorted(image for image in due if "@" in image or self._options.resolve_image == "never")
+        for image in images:
+            try:
+                pull_image(self._services.client_for(image), image if "@" in image else image_name(image))
+                self._images.note(Pulled=[image])
+            except ClientError as error:
+                self.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
+        return bool(images)
+
+    def _apply(self, state: State, plan: Plan, lock: Lock, recorder: history.Recorder, frontend: Frontend) -> None:
+        self.outcome.warnings += [
+            f"cannot read the image of service {change.name}. If it declares a VOLUME, that data may not last; list "
+            f"the folder under volumes."
+            for change in plan.services.values()
+            if change.short in plan.unread
+        ]
+        backups = BackupMaker(self._client, recorder, self._options.timeout, self.outcome.backups)
+        applier = Applier(self._access, self._services, lock, self._options, self.outcome.done, backups)
+        if not self._options.uses_key:
+            announce(self._services, plan)
+        rollout = Rollout(self._client, state, plan)
+        self.outcome.statuses = rollout.statuses
+        try:
+            rollout.run(applier, self._options, frontend.progress)
+        except ClientError as error:
+            if folders := folder_reading.after_failure(self._client, self._desired, state):
+                raise ClientError("\n".join([str(error), *folders])) from None
+            raise
+        finally:  # the reader has named the unknown labels, with their lines
+            self.outcome.warnings[:] = [text for text in self.outcome.warnings if not text.startswith(IGNORED)]
+        self.outcome.addresses = rollout.addresses
+        if self._options.wait and (
+            missing := folder_reading.shortfalls(self._client, state.stack, rollout.services.values())
+        ):
+            raise ClientError("\n".join(["the services run, but not with all files of the project", *missing]))
+
+    def _own_services(self) -> list[Json]:
+        return list(self._client.get("/services", filters=of_stack(self._desired.name)))
+
+    def _routed(self) -> set[str]:
+        return {self._desired.full(short) for short, it in self._desired.services.items() if HOST_LABEL in it["labels"]}
+
+    def _untag(self) -> None:
+        """After a failure, no name may mean a build that is not known to work."""
+        states = {short: status.state for short, status in self.outcome.statuses.items()}
+        builds = [(step["build"], states.get(short)) for short, step in self._desired.steps.items() if step["build"]]
+        self._images.take_names_back({digest for digest, state in builds if state not in (UP, READY)})
+        broken = {digest for digest, state in builds if state == FAILED}
+        kept = history.kept_image_ids(self._client, self._desired.name)
+        self._images.discard(broken, image_ids(self._own_services(), "Spec") | kept)
+
+    def _report(self, plan: Plan) -> None:
+        """Look at what a running task does not show: its volumes, its routes, and what its predecessor wrote."""
+        client, desired, outcome = self._client, self._desired, self.outcome
+        if routed := self._routed():
+            outcome.urls = settled_urls(client, routed, self._options.wait)
+        if not self._options.wait:
+            return
+        told = "\n".join(outcome.warnings)
+        problems = [(entry["url"], text) for entry in outcome.urls for text in entry["problems"]]
+        outcome.warnings += [f"{url}: {text}" for url, text in problems if text not in told]
+
+        def managed() -> list[Json]:
+            return [it for it in volumes.managed_volumes(client) if it["Name"] in plan.volumes] if plan.volumes else []
+
+        outcome.warnings += [it["Problem"] for it in _settled(managed, "State", "searching") if it.get("Problem")]
+        if any(folder["kind"] == CONTENT for folder in desired.folders):
+            outcome.warnings += writes.lost(self._own_services(), client.get("/tasks", filters=of_stack(desired.name)))
+
+
+def settled_urls(client: Client, routed: set[str], wait: bool = True) -> list[Json]:
+    """The URLs of these services, once the routers have their guards and certificates or the time is over."""
+    return _settled(lambda: urls_of(route_list(client)["Routes"], routed), "state", "pending", wait)
+
+
+def _settled(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:
+    """The items, as soon as none is busy or the time is over."""
+    deadline = time.monotonic() + (SETTLE_SECONDS if wait else 0)
+    while True:
+        items = ask()
+        if time.monotonic() >= deadline or all(item[key] != busy for item in items):
+            return items
+        time.sleep(POLL)

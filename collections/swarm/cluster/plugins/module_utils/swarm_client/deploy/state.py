@@ -1,0 +1,143 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Everything that a plan depends on, as reading.py found it in the cluster."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+
+from ..resources.patch import labels_of, read
+from ..resources.stack import KINDS, NAMESPACE
+from .desired import Json
+
+LEVEL = 4
+"""The feature level with kept folders, project folders, and tasks that follow Compose."""
+BUILDS = "swarm-build/"
+SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
+FILES, NO_FILES = "swarm.volumes.files", "none"
+"""On the mount of a merged folder: the image with its files. The agent's model/volume/merged_folders.py explains it."""
+
+
+def repository_of(stack: str) -> str:
+    """Where a stack's builds are tagged with their digests."""
+    return f"{BUILDS}{stack.lower()}"
+
+
+def of_stack(stack: str) -> Json:
+    """The filter for a stack's objects."""
+    return {"label": {f"{NAMESPACE}={stack}": True}}
+
+
+@dataclass(frozen=True)
+class Image:
+    """What a service's image stands for. `reference` is "" before its build.
+
+    `login` is the label for its registry's credentials. `folders` are its VOLUMEs, or None if they are unknown."""
+
+    reference: str
+    platforms: list[Json] | None = None
+    login: str = ""
+    folders: list[str] | None = None
+    is_unread: bool = False  # the folders matter, but no host has the image
+
+
+@dataclass(frozen=True)
+class Donor:
+    """A running task whose copy of content a new volume takes over."""
+
+    service: str  # its name in the file
+    task: str
+    node: str
+    target: str
+    image: str
+
+
+@dataclass(frozen=True)
+class VolumeFiles:
+    """The project's files in a folder's volume. `error` says why they are unknown."""
+
+    version: str = ""  # the digest of those that were brought last
+    revision: str = ""
+    conflicts: list[str] = field(default_factory=list)
+    changed: list[str] = field(default_factory=list)  # by the merge that is due, like the next two
+    removed: list[str] = field(default_factory=list)
+    released: list[str] = field(default_factory=list)  # paths that git has begun to ignore
+    is_due: bool = False  # the project has files that it lacks
+    donor: Donor | None = None
+    error: str = ""
+
+
+@dataclass(frozen=True)
+class State:
+    """Objects are as the API returns them, and by name."""
+
+    stack: str
+    level: int = LEVEL
+    labels: Json = field(default_factory=dict)  # the cluster's
+    manager: str = ""  # the id of the node that answers; "" without a cluster
+    nodes: list[Json] = field(default_factory=list)
+    build_node: Json = field(default_factory=dict)  # the node that builds, if one does
+    build_platform: Json = field(default_factory=dict)  # of the engine that builds; empty if it is unknown
+    all_services: list[Json] = field(default_factory=list)
+    tasks: list[Json] = field(default_factory=list)  # of the stack
+    networks: dict[str, Json] = field(default_factory=dict)
+    blobs: dict[str, dict[str, Json]] = field(default_factory=lambda: {kind: {} for kind in KINDS})
+    volumes: list[Json] = field(default_factory=list)  # the managed ones
+    volume_hosts: dict[str, list[Json]] = field(default_factory=dict)  # of external volumes and those with options
+    volume_stacks: dict[str, str] = field(default_factory=dict)  # who has created the unmanaged ones with a fixed name
+    unmanaged_data: frozenset[str] = frozenset()  # of the volumes that are backed up first: those that only hosts have
+    built: dict[str, Json] = field(default_factory=dict)  # by digest
+    images: dict[str, Image] = field(default_factory=dict)  # by the service's name in the file
+    volume_files: dict[str, VolumeFiles] = field(default_factory=dict)  # by volume
+    written: dict[str, list[str]] = field(default_factory=dict)  # by task: some files that only its content has
+    history: list[Json] = field(default_factory=list)
+    departed: dict[str, Json] = field(default_factory=dict)  # services of the last kept deployment that are gone
+
+    def is_own(self, item: Json) -> bool:
+        """Whether an object belongs to the stack."""
+        return bool(labels_of(item).get(NAMESPACE) == self.stack)
+
+    @property
+    def services(self) -> dict[str, Json]:
+        """The stack's services."""
+        return {service["Spec"]["Name"]: service for service in self.all_services if self.is_own(service)}
+
+    @property
+    def backup_passwords(self) -> set[str]:
+        """The secrets that existing backups may need, whatever the labels say now. Agents tell from 0.7 on."""
+        return {name for volume in self.volumes for name in volume.get("BackupPasswords", ())}
+
+    def full(self, short: str) -> str:
+        """A service's name in the cluster."""
+        return f"{self.stack}_{short}"
+
+    def short(self, name: str) -> str:
+        """A service's name in the file."""
+        return name.removeprefix(f"{self.stack}_")
+
+    def service(self, short: str) -> Json | None:
+        """The service that has this one's name, even if it lacks the stack's label."""
+        name = self.full(short)
+        return next((service for service in self.all_services if service["Spec"]["Name"] == name), None)
+
+    def spec(self, short: str) -> Json | None:
+        """A service's present spec."""
+        return (self.service(short) or {}).get("Spec")
+
+    def tasks_of(self, service: Json) -> list[Json]:
+        """A service's tasks, with their history."""
+        return [task for task in self.tasks if task["ServiceID"] == service["ID"]]
+
+
+def mounts_in(spec: Json | None) -> list[Json]:
+    """The mounts in a service's spec."""
+    return list(read(spec, "TaskTemplate.ContainerSpec.Mounts") or [])
+
+
+def folder_images(spec: Json | None) -> set[str]:
+    """The images with the files of a spec's content and merged folders."""
+    content = {mount["Source"] for mount in mounts_in(spec) if mount.get("Type") == "content"}
+    merged = {(read(mount, "VolumeOptions.Labels") or {}).get(FILES, NO_FILES) for mount in mounts_in(spec)}
+    return content | (merged - {NO_FILES})

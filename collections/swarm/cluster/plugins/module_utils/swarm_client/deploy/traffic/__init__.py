@@ -1,0 +1,1 @@
+"""A stack's routes, their guards, and its published ports."""

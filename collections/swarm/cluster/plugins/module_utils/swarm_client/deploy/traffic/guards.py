@@ -1,0 +1,123 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Compares the guards of two versions of a service, address by address. No I/O.
+
+Only the kinds count. Other users or addresses are an ordinary change, which the plan shows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ...resources.patch import labels_of
+from ...resources.routes import HOST_LABEL, split_label
+from ...resources.stack_successors import is_in_the_way
+from ..changes import DeclareService, Plan, Remove
+from ..desired import Json
+from ..state import State
+
+LEVEL = 5
+"""The feature level at which guards cover stripped paths, and managers check a plan for ways around them."""
+_KINDS = ("swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth")
+
+Guards = dict[str, str]
+"""By kind: the label that sets the guard."""
+Table = dict[tuple[str, str], Guards]
+"""By name and path."""
+
+
+def losses(plan: Plan) -> list[str]:
+    """A warning for each service that the plan takes a guard from."""
+    others = [change.spec for change in plan.services.values()]
+    return [
+        f"service {change.name} loses the guard {', '.join(labels)}, so more clients may reach it"
+        for change in plan.services.values()
+        if (labels := lost(_former(change, plan), change.spec, others))
+    ]
+
+
+def of_older_agents(state: State, plan: Plan) -> list[str]:
+    """The warnings about the stack's guards while some hosts run an older release."""
+    if not state.manager or state.level >= LEVEL:
+        return []
+    specs = {name: service["Spec"] for name, service in state.services.items()}
+    specs |= {change.name: change.spec for change in plan.services.values()}
+    leaving = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
+    guarded = [name for name, spec in specs.items() if name not in leaving and any(table_of(spec).values())]
+    stripping = [name for name in guarded if _strips(specs[name]) and len(table_of(specs[name])) > 1]
+    facts = {
+        "the plan cannot check the ways around the guards of {}": guarded,
+        "a stripped route of {} may lead to a guarded path without its guard": stripping,
+    }
+    return [f"until all hosts are upgraded, {text.format(', '.join(names))}" for text, names in facts.items() if names]
+
+
+def _strips(spec: Json) -> bool:
+    switches = [text for name, text in labels_of(spec).items() if split_label(name)[1] == "swarm.http.strip_path"]
+    return not {"on", "true"}.isdisjoint(switches)
+
+
+def still_missing(plan: Plan, services: list[Json]) -> list[str]:
+    """After a failure: the guards that these services lack, and that they had or should have got."""
+    specs, found = {service["Spec"]["Name"]: service["Spec"] for service in services}, []
+    for change in plan.services.values():
+        now = specs.get(change.name, {})
+        if labels := lost(change.spec, now):
+            found.append(f"service {change.name} still lacks the guard {', '.join(labels)}, because it has old labels")
+        if labels := lost(_former(change, plan), now, specs.values()):
+            found.append(f"service {change.name} has lost the guard {', '.join(labels)}, so more clients may reach it")
+    return found
+
+
+def lost(before: Json, after: Json, others: Iterable[Json] = ()) -> list[str]:
+    """Each guard's label in the first spec, with an address that lacks such a guard with the second.
+
+    `others` are the specs of services that may have taken over addresses."""
+    old, new = table_of(before), table_of(after)
+    if not any(old.values()):
+        return []
+    served = {address: guards for spec in others for address, guards in table_of(spec).items()} | new
+    old_hosts, found = [host for host, _path in old], dict[str, str]()
+    for host in dict.fromkeys(host for host, _path in (*new, *old)):
+        former = host if host in old_hosts else old_hosts[0]  # a new name shows the same pages
+        for path in sorted({path for name, path in (*old, *new) if name in (host, former)}):
+            had, has = guards_at(old, former, path) or {}, guards_at(served, host, path)
+            for kind in sorted(had.keys() - has.keys()) if has is not None else ():
+                found.setdefault(had[kind], f"{host}{path or '/'}")
+    return [f"{label} at {address}" for label, address in found.items()]
+
+
+def present_spec(change: DeclareService) -> Json:
+    return change.current["Spec"] if change.current else {}
+
+
+def _former(change: DeclareService, plan: Plan) -> Json:
+    """The service's present spec, or that of the service whose place it takes."""
+    removed = (it.found["Spec"] for it in plan.changes if isinstance(it, Remove) and it.kind == "service")
+    replaced = (spec for spec in removed if is_in_the_way(spec, change.spec))
+    return present_spec(change) or next(replaced, {})
+
+
+def guards_at(table: Table, host: str, path: str) -> Guards | None:
+    """None if no route gives this address to the tasks."""
+    prefixes = [prefix for name, prefix in table if name == host and f"{path}/".startswith(f"{prefix}/")]
+    return table[host, max(prefixes, key=len)] if prefixes else None
+
+
+def table_of(spec: Json) -> Table:
+    labels = labels_of(spec)
+    routes: dict[str, dict[str, str]] = {"": {}}  # the full names of each route's labels
+    for name in labels:
+        route, label = split_label(name)
+        routes.setdefault(route, {})[label] = name
+    table: Table = {}
+    for own in routes.values():
+        values = {label: labels[name] for label, name in own.items()}
+        if values.get("swarm.http.redirect", "").startswith("http"):
+            continue
+        names = routes[""] | own
+        guards = {kind: names[kind] for kind in _KINDS if kind in names and labels[names[kind]] != "none"}
+        for host in values.get(HOST_LABEL, labels.get(HOST_LABEL, "")).replace(",", " ").lower().split():
+            table[host, values.get("swarm.http.path", "").rstrip("/")] = guards
+    return table

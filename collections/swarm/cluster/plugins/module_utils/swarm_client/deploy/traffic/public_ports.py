@@ -1,0 +1,186 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Says which ports a plan opens to the outside, and warns about those of databases. No I/O.
+
+A port on all addresses counts as public, whatever addresses the cluster knows: a host may have a second one, or a
+provider may translate one to it.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+
+from ...resources.patch import labels_of, read
+from ..changes import Plan
+from ..desired import Desired, Json
+from ..state import State
+
+DATABASES = {
+    1433: "SQL Server",
+    1521: "Oracle",
+    1883: "an MQTT broker",
+    2375: "the API of Docker",
+    2379: "etcd",
+    3306: "MySQL",
+    4222: "NATS",
+    5432: "PostgreSQL",
+    5672: "RabbitMQ",
+    5984: "CouchDB",
+    6333: "Qdrant",
+    6379: "Redis",
+    6432: "PgBouncer",
+    7687: "Neo4j",
+    7700: "Meilisearch",
+    8086: "InfluxDB",
+    9042: "Cassandra",
+    9092: "Kafka",
+    9200: "Elasticsearch",
+    11211: "Memcached",
+    15672: "RabbitMQ",
+    26257: "CockroachDB",
+    27017: "MongoDB",
+}
+"""The usual TCP ports of databases, caches and queues."""
+
+_PRIVATE = [
+    ipaddress.IPv4Network(it)
+    for it in ("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16")
+]
+_WITH_A_TASK = "on each host with a task"
+_NODES = "swarm.publish.nodes"
+
+
+@dataclass(frozen=True, order=True)
+class PublicPort:
+    """A published port that clients outside the hosts can reach."""
+
+    protocol: str
+    published: int  # 0 if the cluster chooses it
+    target: int
+    where: str
+
+    @property
+    def database(self) -> str:
+        """The server that usually has this port, or ""."""
+        return DATABASES.get(self.target, DATABASES.get(self.published, "")) if self.protocol == "tcp" else ""
+
+
+def limited_to(service: Json, port: Json) -> list[str]:
+    """The addresses to which a service's labels limit one of its declared ports. It is empty for all addresses."""
+    labels = labels_of(service)
+    ending = f":{port.get('PublishedPort') or ''}:{port.get('TargetPort')}/{port.get('Protocol') or 'tcp'}"
+    own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
+    return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
+
+
+def public_ports(spec: Json | None) -> set[PublicPort]:
+    """The public ones among a spec's ports."""
+    return {
+        PublicPort(port.get("Protocol") or "tcp", port.get("PublishedPort") or 0, port.get("TargetPort") or 0, where)
+        for port in read(spec, "EndpointSpec.Ports") or []
+        if (where := _where(spec or {}, port))
+    }
+
+
+def _where(spec: Json, port: Json) -> str:
+    """Where a port is public, or ""."""
+    if port.get("PublishMode") == "host":
+        return _WITH_A_TASK
+    if limited := limited_to(spec, port):
+        public = sorted(filter(_is_public, map(str.strip, limited)))
+        return f"on {', '.join(public)}" if public else ""
+    nodes = labels_of(spec).get(_NODES)
+    return f"on the hosts with {nodes}" if nodes else "on every host"
+
+
+def _is_public(text: str) -> bool:
+    """Whether an address or a subnet has a public address."""
+    try:
+        subnet = ipaddress.IPv4Network(text, strict=False)
+    except ValueError:  # the cluster refuses it
+        return False
+    return not any(map(subnet.subnet_of, _PRIVATE))
+
+
+def _runs(ports: Collection[PublicPort]) -> Iterator[list[PublicPort]]:
+    """Group the ports whose numbers follow each other."""
+    run: list[PublicPort] = []
+    for port in sorted(ports):
+        last = run[-1] if run else port
+        follows = (port.protocol, port.where, port.published) == (last.protocol, last.where, last.published + 1)
+        if run and not (follows and last.published):
+            yield run
+            run = []
+        run.append(port)
+    if run:
+        yield run
+
+
+def _named(run: list[PublicPort]) -> str:
+    first, last = run[0], run[-1]
+    if not first.published:
+        return f"a free port for {first.target}/{first.protocol}"
+    if first is last:
+        return f"port {first.published}/{first.protocol}"
+    return f"ports {first.published}-{last.published}/{first.protocol}"
+
+
+def _is_on_host_network(spec: Json | None, state: State) -> bool:
+    names = {"host", state.networks.get("host", {}).get("Id")}
+    return any(joined["Target"] in names for joined in read(spec, "TaskTemplate.Networks") or [])
+
+
+def openings(state: State, plan: Plan) -> list[str]:
+    """One note for each port or range that becomes public."""
+    notes = []
+    for short, change in plan.services.items():
+        present = read(change.current, "Spec")
+        opened = public_ports(change.spec) - public_ports(present)
+        notes += [f"Becomes public: {_named(run)} of {short}, {run[0].where}." for run in _runs(opened)]
+        if _is_on_host_network(change.spec, state) and not _is_on_host_network(present, state):
+            notes.append(f"Becomes public: each port of {short} that its host's firewall lets in (network_mode: host).")
+    return notes
+
+
+def _open_database(short: str, port: PublicPort) -> str:
+    number = port.target if port.target in DATABASES else port.published
+    return (
+        f"{_named([port])} of {short} is open to everyone {port.where}, and {number} is the port of {port.database}. "
+        f"A host's firewall does not close a published port."
+    )
+
+
+def _advice(short: str, port: PublicPort) -> str:
+    if port.where == _WITH_A_TASK:
+        others = "If everyone should reach it, add host_ip: 0.0.0.0."
+    else:
+        mapping = f"{port.published or port.target}:{port.target}"
+        others = f'Or write "127.0.0.1:{mapping}". If everyone should reach it, write "0.0.0.0:{mapping}".'
+    return (
+        f"Remove the entry: other services reach {short}:{port.target} without it, and `swarm forward {short} "
+        f"{port.target}` brings it to your machine. {others}"
+    )
+
+
+def open_databases(desired: Desired, state: State, plan: Plan) -> list[str]:
+    """A warning for each public port of a database, in each plan, unless the file names its address."""
+    warnings = []
+    for short, step in desired.steps.items():
+        spec = plan.services[short].spec if short in plan.services else state.spec(short)
+        for port in sorted(public_ports(spec)):
+            if port.database and port.target not in step.get("addressed_ports", ()):
+                warnings.append(desired.at(short, "Ports", f"{_open_database(short, port)} {_advice(short, port)}"))
+    return warnings
+
+
+def reopened_databases(plan: Plan) -> list[str]:
+    """A warning for each port of a database that a rollback opens."""
+    return [
+        f"after the rollback, {_open_database(short, port)}"
+        for short, change in plan.services.items()
+        for port in sorted(public_ports(change.spec) - public_ports(read(change.current, "Spec")))
+        if port.database
+    ]

@@ -1,0 +1,1 @@
+"""Operations on a running cluster: backups, recovery, the off-site copy, encryption and drains."""

@@ -1,0 +1,251 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Takes a node out of service for a reboot, and back. The leader moves the tasks; this file asks, orders and waits.
+
+The node's label is the only record of a reboot that has begun, so any machine can finish an interrupted one.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator
+from typing import Any
+
+from ..api.client import ApiError, Client, ClientError
+from ..api.polling import TimedOut, until
+from ..deploy.data.anonymous_volumes import anonymous_folders
+from ..resources.cluster import find_node, node_summary
+from ..resources.health import problems, short_by_drains
+from ..resources.patch import labels_of
+from ..resources.routes import ROUTER_LABEL, route_list, router_problem, routers_of
+from ..resources.volumes import managed_volumes
+
+Json = dict[str, Any]
+
+LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
+COSTS = ("volume", "data", "service", "router", "manager", "quorum")
+LEVEL = 5
+SETTLE = 30  # the most seconds to wait for a healthy cluster before a reboot
+POLL = 0.5  # seconds
+TOO_OLD = "the agents are too old for a planned reboot; upgrade them with playbooks/upgrade.yml"
+_IGNORE = "`swarmctl status` shows the cause. To go on without a service, add -e swarm_reboot_ignore_services=NAME"
+
+
+def has_begun(node: Json) -> bool:
+    """Whether a reboot of the node has not ended. `node`: its summary."""
+    return LABEL in node["labels"]
+
+
+def reboot_text(node: Json) -> str:
+    """A node's cell in a table. An old agent or a host that is down cannot tell."""
+    if has_begun(node):
+        return "begun"
+    if node["feature_level"] < LEVEL or node["state"] != "ready":
+        return "-"
+    reason = node.get("reboot", "")
+    return reason if reason.startswith("unknown") else f"needed ({reason})" if reason else "no"
+
+
+def refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
+    """Why the host must not reboot; "" if the user has accepted all its costs."""
+    costs = [one for one in findings if one["Severity"] == "bad" and one["Kind"] not in accepted]
+    if not costs:
+        return ""
+    lines = [f"- {one['Text']}" + (f". To avoid that, {one['Remedy']}" if one["Remedy"] else "") for one in costs]
+    kinds = ",".join(kind for kind in COSTS if kind in {*accepted, *(one["Kind"] for one in costs)})
+    advice = f"To accept that, add -e swarm_reboot_accept={kinds}"
+    return "\n".join([f"A reboot of {host} would cost more than you have accepted:", *lines, advice])
+
+
+def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
+    """A finding for each service with anonymous volumes on the node. Its next task gets empty ones, on any host."""
+    tasks = client.get("/tasks", filters={"node": {node_id: True}})
+    running = {task.get("ServiceID"): task for task in tasks if task["Status"]["State"] == "running"}
+    for service in client.get("/services") if running else ():
+        is_job = any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or ())
+        if service["ID"] not in running or is_job or labels_of(service).get("swarm.volumes") == "local":
+            continue
+        try:
+            folders = anonymous_folders(client, service, running[service["ID"]])
+        except ClientError as error:
+            if isinstance(error, ApiError) and error.status == 404:  # the task has just ended
+                continue
+            text = f"the data in anonymous volumes is lost, and the host cannot tell whether it has any: {error}"
+            yield {"Kind": "data", "Severity": "warning", "Text": text, "Remedy": ""}
+            return
+        if folders:
+            text = f"{service['Spec']['Name']} loses what it has in {', '.join(folders)}, which is in no named volume"
+            remedy = "copy the data to a named volume. If it need not last, label the service swarm.volumes.scratch=all"
+            yield {"Kind": "data", "Severity": "bad", "Text": text, "Remedy": remedy}
+
+
+def _outranks(node: Json) -> bool:
+    """Whether the node would take the floating address from a router that leaves. A drained one is no better."""
+    is_fit = node["state"] == "ready" and node["availability"] != "drain" and LEAVING not in node["labels"]
+    return is_fit and ROUTER_LABEL in node["labels"]
+
+
+class Absence:
+    """One node, as a manager sees it. All methods raise ClientError."""
+
+    def __init__(self, client: Client, name: str, ignored: Collection[str], timeout: int) -> None:
+        self._client, self._ignored, self._timeout = client, ignored, timeout
+        self._id, self.host = name, name
+
+    def find(self) -> Json:
+        """The node's summary."""
+        found = find_node(self._client.get("/nodes"), self._id)
+        if found is None:
+            raise ClientError(f"the cluster has no node {self._id}; add its host with playbooks/add_nodes.yml")
+        node: Json = node_summary(found)
+        self._id, self.host = node["id"], node["hostname"] or node["id"]
+        return node
+
+    def ask(self, *, with_names: bool = True) -> Json:
+        """What the absence would cost, and how far it has come."""
+        try:
+            return dict(self._client.get(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names)))
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise ClientError(TOO_OLD) from None
+
+    def check(self, accepted: Collection[str]) -> Json:
+        """Check that the node may reboot now. Returns the answer of `ask`."""
+        node = self.find()
+        for other in map(node_summary, self._client.get("/nodes")):
+            if has_begun(other) and other["id"] != self._id:
+                raise ClientError(f"the reboot of {other['hostname']} has not ended; reboot that host first")
+        if not has_begun(node):
+            self.ask(with_names=False)  # an old agent is refused without a wait
+            if node["availability"] == "pause":
+                raise ClientError(
+                    f"{self.host} is paused, so its tasks would not start again after a reboot; activate or drain it"
+                )
+            self._wait(self._unhealthy, f"the cluster cannot spare {self.host}", _IGNORE, min(SETTLE, self._timeout))
+        return self._afford(accepted)
+
+    def _afford(self, accepted: Collection[str]) -> Json:
+        answer = self.ask()
+        answer["Findings"] += lost_folders(self._client, self._id)
+        if text := refusal(self.host, answer["Findings"], accepted):
+            raise ClientError(text)
+        return answer
+
+    def begin(self, boot: str) -> None:
+        """Pause the node, unless it is drained, and let its router's health address fail."""
+
+        def change(spec: Json) -> Json:
+            labels = {LEAVING: LEAVING_VALUE, **(spec.get("Labels") or {}), LABEL: boot}
+            return dict(spec, Labels=labels, Availability="drain" if spec["Availability"] == "drain" else "pause")
+
+        self._update(change)
+
+    def wait_until_empty(self, accepted: Collection[str], notice: int) -> Json:
+        """Wait until nothing depends on the node, and for `notice` seconds. Then `ask` and check the costs again."""
+        noticed = time.monotonic() + notice
+        self._wait(self._occupied, f"{self.host} is not empty", "Fix that, or allow more time.", self._timeout)
+        time.sleep(max(0.0, noticed - time.monotonic()))
+        if not has_begun(self.find()):
+            raise ClientError(f"someone has changed the availability of {self.host}, which cancels its reboot")
+        return self._afford(accepted)
+
+    def wait_until_present(self) -> None:
+        advice = f"See `journalctl -b -u swarm-agent -u docker -u swarm-router` on {self.host}."
+        advice += " The host gets no tasks until you run this playbook again."
+        subject = f"{self.host} has not returned to the cluster"
+        self._wait(lambda: self._missing() or self._cut_off(), subject, advice, self._timeout)
+
+    def end(self) -> None:
+        """Undo `begin`."""
+
+        def change(spec: Json) -> Json:
+            labels = dict(spec.get("Labels") or {})
+            if labels.pop(LABEL, None) is None:
+                return spec
+            if labels.get(LEAVING) == LEAVING_VALUE:
+                del labels[LEAVING]
+            return dict(spec, Labels=labels, Availability="drain" if spec["Availability"] == "drain" else "active")
+
+        self._update(change)
+
+    def wait_for_services(self) -> None:
+        subject = f"{self.host} is up, but the services are not back"
+        self._wait(lambda: self._unhealthy() or self._cut_off(), subject, _IGNORE, self._timeout)
+
+    def _update(self, change: Callable[[Json], Json]) -> None:
+        """Repeats the write after a conflict, and while a leader hands over."""
+
+        def write() -> tuple[bool, str]:
+            try:
+                node = self._client.get(f"/nodes/{self._id}")
+                self._client.post(f"/nodes/{self._id}/update", change(node["Spec"]), version=node["Version"]["Index"])
+            except ApiError as error:
+                if not (error.conflict or error.transient):
+                    raise
+                return False, str(error)
+            return True, ""
+
+        try:
+            until(write, SETTLE, POLL)
+        except TimedOut as error:
+            raise ClientError(f"cannot change the node {self.host}: {error.last}") from None
+
+    def _wait(self, look: Callable[[], list[str]], subject: str, advice: str, timeout: int) -> None:
+        """Wait until `look` finds nothing. A failed request counts as a finding, because the leader may change."""
+
+        def ask() -> tuple[bool, list[str]]:
+            try:
+                found = look()
+            except ClientError as error:
+                found = [str(error)]
+            return not found, found
+
+        try:
+            until(ask, timeout, POLL)
+        except TimedOut as error:
+            raise ClientError(f"{subject} after {timeout} s: {'; '.join(error.last)}. {advice}") from None
+
+    def _occupied(self) -> list[str]:
+        if not has_begun(self.find()):
+            return []
+        answer = self.ask(with_names=False)
+        # An ignored service may fail to start elsewhere, but its tasks on this host must still end in order.
+        found = [text for name, text in answer["Remaining"].items() if name not in self._ignored]
+        tasks = self._client.get("/tasks", filters={"node": {self._id: True}}) if not found else []
+        if any(task.get("ServiceID") and task["Status"]["State"] == "running" for task in tasks):
+            found += [*answer["Remaining"].values()] or ["tasks still run there"]
+        nodes = [node_summary(node) for node in self._client.get("/nodes")]
+        if answer["Floating"] and any(map(_outranks, nodes)):
+            found.append(f"it still holds {answer['Floating']}; see `journalctl -u swarm-address` on the routers")
+        if any(ROUTER_LABEL in node["labels"] for node in nodes if node["id"] == self._id):
+            found += self._floating_problems()
+        leads = any(node["leader"] for node in nodes if node["id"] == self._id)
+        if leads and sum(node["reachability"] == "reachable" for node in nodes) > 1:
+            found.append("it is still the leader; see `journalctl -u swarm-agent` there")
+        return found
+
+    def _missing(self) -> list[str]:
+        node, nodes = self.find(), self._client.get("/nodes")
+        found: list[str] = problems(nodes, [], [self._id], managers=False)
+        if node["role"] == "manager" and node["reachability"] != "reachable":
+            found.append(f"manager {self.host} is {node['reachability']}")
+        own = [router for router in routers_of(self._client, nodes) if router["id"] == self._id]
+        found += filter(None, map(router_problem, own))
+        return found + (self._floating_problems() if own else [])
+
+    def _cut_off(self) -> list[str]:
+        """A firewall's rule or WireGuard may not outlive a reboot. Not asked before it: it may be the cure."""
+        return list(self.ask(with_names=False)["OwnPaths"])
+
+    def _floating_problems(self) -> list[str]:
+        return [one["Problem"] for one in route_list(self._client).get("Floating") or () if one["Problem"]]
+
+    def _unhealthy(self) -> list[str]:
+        nodes, services = self._client.get("/nodes"), self._client.get("/services", status=True)
+        ignored = {*self._ignored, *short_by_drains(nodes, services, managed_volumes(self._client))}
+        answer = self.ask(with_names=False)
+        unsettled = answer["Unsettled"]
+        found = [*self._missing(), *answer["OtherPaths"], *problems(nodes, services, [], ignored, managers=False)]
+        return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))

@@ -1,0 +1,64 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The guards and waits around a change of a node's availability. swarm_node and `swarm host drain` both use them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ..api.client import Client, ClientError
+from ..deploy.data.folder_reading import losses_on
+from ..resources import volumes
+from ..resources.declare import Access
+
+Json = dict[str, Any]
+RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
+
+
+def restarting_volumes(client: Client, node: Json, wanted: str) -> list[str]:
+    """The names of the volumes whose tasks start if the node becomes `active` or is set to `drain`."""
+    if wanted == (node["Spec"].get("Availability") or "active") == "active":
+        return []
+    return [volume["Name"] for volume in volumes.owned_by(client, node["ID"])]
+
+
+def check_drain(client: Client, node: Json, drop_writes: bool, warnings: list[str]) -> None:
+    """Add to `warnings` what a drain leaves behind. Raises ClientError if it would drop files without consent."""
+    moving = [volume for volume in volumes.owned_by(client, node["ID"]) if volume["Services"]]
+    warnings += [volume["MoveWarning"] for volume in moving if volume.get("MoveWarning")]
+    warnings += volumes.left_behind(client, node["ID"])
+    if node["Spec"].get("Availability") == "drain" or node["Status"]["State"] != "ready":
+        return
+    losses = losses_on(client, node["ID"])
+    if losses and not drop_writes:
+        advice = "To drain without them, set drop_writes, or in a playbook add -e swarm_drop_writes=true."
+        raise ClientError("\n".join([*losses, advice]))
+    warnings += losses
+
+
+def await_drain(access: Access, node: Json, name: str) -> list[str]:
+    """Wait until the node's tasks have ended and its volumes have moved. Returns a warning for each volume that stays.
+    Raises ClientError."""
+    client = access.client
+
+    def ask() -> tuple[bool, list[str]]:
+        tasks = client.get("/tasks", filters={"node": {node["ID"]: True}})
+        services = {item["ID"]: item["Spec"]["Name"] for item in client.get("/services")}
+        left, owned = _left_running(tasks, services), volumes.owned_by(client, node["ID"])
+        return not left and not any(map(volumes.is_leaving, owned)), [*left, *map(volumes.volume_status, owned)]
+
+    if (node.get("Status") or {}).get("State") != "down":
+        access.wait_until(ask, f"{name} is not drained")
+    return [
+        f"data stay on {it['Hostname']}: {volumes.volume_status(it)}" for it in volumes.owned_by(client, node["ID"])
+    ]
+
+
+def _left_running(tasks: list[Json], services: dict[Any, str]) -> list[str]:
+    left = [task for task in tasks if task["Status"]["State"] in RUNNING]
+    return [
+        f"{services.get(task.get('ServiceID'), task.get('ServiceID') or 'container')}.{task.get('Slot', task['ID'])} "
+        f"{task['Status']['State']}"
+        for task in left
+    ]

@@ -1,0 +1,325 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Decides from all hosts' reports how a cluster gets its quorum back. No I/O.
+
+A node is lost only if neither the controller nor any surviving manager reaches its agent. Any sign of a leader, of a
+newer log or of a manager that cannot be compared stops the plan, because a forced quorum cannot be undone.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .recovery_plan import PAGE, age_text, backup_text
+
+Json = dict[str, Any]
+
+FORCE, RESUME, FORGET = "force", "resume", "forget"
+_OUTSIDE = ("absent", "inactive")
+_REMOVED = "this host was removed from its cluster"
+
+
+class Refusal(Exception):
+    """Why nothing may be changed, and what to do. `worker`: the host that could go on with a state backup."""
+
+    def __init__(self, text: str, worker: str = "") -> None:
+        super().__init__(text)
+        self.worker = worker
+
+
+def plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
+    """`addresses` has each host of the inventory, and `reports` those that answer. filter/quorum_plan.yml describes the
+    result. With `agreed`, the result may lose no more than that plan."""
+    empty: Json = {"action": "", "host": "", "lost": [], "lost_hosts": [], "volumes": [], "lines": [], "refusals": []}
+    empty |= {"worker": "", "from_backup": False, "kept": {}}
+    try:
+        found = {**empty, **Survey(reports, addresses).plan()}
+        if agreed:
+            _check_agreed(found, agreed)
+    except Refusal as refusal:
+        return {**empty, "refusals": [str(refusal)], "worker": refusal.worker}
+    return found
+
+
+def _check_agreed(found: Json, agreed: Json) -> None:
+    has_aged = found["action"] == FORCE and found["position"] < list(agreed.get("position", ()))
+    if has_aged or found["action"] != agreed["action"] or not set(found["lost"]) <= set(agreed["lost"]):
+        raise Refusal("the hosts have changed since the plan was shown; the next run shows the new plan")
+
+
+def _position(told: Json) -> list[int]:
+    return [told["Position"]["Term"], told["Position"]["Index"]]
+
+
+def _seconds_since(stamp: str, now: float) -> int:
+    return max(int(now - datetime.datetime.fromisoformat(f"{stamp[:19]}+00:00").timestamp()), 0)
+
+
+def _names(nodes: list[Json]) -> str:
+    return ", ".join(sorted(node["Hostname"] or node["ID"] for node in nodes))
+
+
+class Survey:
+    """What the hosts say. `managers` has the reports with a raft log, without those that a recovery has dismissed."""
+
+    def __init__(self, reports: Mapping[str, Json], addresses: Mapping[str, list[str]]) -> None:
+        self.reports, self.addresses = dict(sorted(reports.items())), addresses
+        self.members = {
+            name: it for name, it in self.reports.items() if it["NodeID"] and not it["Error"].startswith(_REMOVED)
+        }
+        dismissed = {raft for it in self.members.values() for raft in it.get("Recovery", {}).get("Dismissed", ())}
+        with_log = {name: it for name, it in self.members.items() if "Position" in it}
+        self.former = {name: it for name, it in with_log.items() if it["Position"]["RaftID"] in dismissed}
+        self.managers = {name: it for name, it in with_log.items() if name not in self.former}
+        self.observed = [node for it in self.managers.values() for node in it["Nodes"]]
+        self.logged_in = {it["NodeID"] for it in self.members.values()}
+        self.alive = self.logged_in | {node["ID"] for node in self.observed if node["Presence"] == "agent"}
+
+    def plan(self) -> Json:
+        """Raises Refusal."""
+        self._check_one_cluster()
+        interrupted = [name for name, it in self.managers.items() if it.get("Forcing")]
+        leading = [name for name, it in self.managers.items() if it["HasLeader"]]
+        if leading and not interrupted:
+            return self._with_quorum(leading[0])
+        self._check_all_answer()
+        if not self.managers:
+            raise self._without_managers()
+        host = interrupted[0] if interrupted else max(self.managers, key=lambda name: _position(self.managers[name]))
+        if not interrupted:
+            self._check_quorum_is_lost(host)
+        return self._forcing(host)
+
+    # --- reasons to refuse -------------------------------------------------------------------------------------------
+
+    def _check_one_cluster(self) -> None:
+        if len({it["ClusterID"] for it in self.members.values()} - {""}) > 1:
+            listed = ", ".join(f"{name} ({it['ClusterID'][:12]})" for name, it in self.members.items())
+            raise Refusal(
+                f"these hosts are not all in the same cluster: {listed}. Take the others out of the inventory."
+            )
+        if rivals := [name for name, it in self.former.items() if it["HasLeader"]]:
+            raise Refusal(
+                f"{', '.join(rivals)} still leads the cluster as it was before a recovery, and has not heard of that "
+                "one. Switch it off, or open 2377/tcp between it and the new manager."
+            )
+
+    def _check_all_answer(self) -> None:
+        """A member that gives no report may have the newest state, or may complete the quorum."""
+        for name, report in self.reports.items():
+            if report["State"] == "stopped":
+                raise Refusal(
+                    f"{name} is a member, but its agent does not answer. Start it with `systemctl start swarm-agent`, "
+                    "or switch the host off if it is lost."
+                )
+            if report["State"] == "locked":
+                raise Refusal(
+                    f"{name} is locked, so its state cannot be read. To unlock it, set swarm_unlock_key. A run that "
+                    "changes nothing does not unlock it."
+                )
+            if report["State"] == "old":
+                raise Refusal(
+                    f"the manager {name} runs a release before 0.7, which cannot report without a quorum. If the "
+                    "others are switched off for good, run `docker swarm init --force-new-cluster` on one manager, "
+                    "and then `swarm host replace` for each lost host."
+                )
+
+    def _without_managers(self) -> Refusal:
+        if following := [name for name, it in self.members.items() if it["HasLeader"]]:
+            return Refusal(f"{following[0]} has a leader, which this machine cannot reach. The cluster has a quorum.")
+        broken = "".join(f"{name}: {it['Error']}\n" for name, it in self.members.items() if it["Error"])
+        workers = [name for name, it in self.members.items() if "Address" in it and not it["Error"]]
+        if not workers:
+            return Refusal(f"{broken}no host that answers can become the manager. Use `swarm restore`; see {PAGE}.")
+        return Refusal(
+            f"{broken}no manager is left, so only a state backup can bring the cluster back. To use the newest one "
+            f"that the workers keep, set swarm_backup_repository=cluster and swarm_backup_key_file. See {PAGE}.",
+            workers[0],
+        )
+
+    def _check_quorum_is_lost(self, host: str) -> None:
+        best = self.managers[host]
+        if following := [name for name, it in self.members.items() if it["HasLeader"]]:
+            raise Refusal(f"{following[0]} has a leader, so the cluster has a quorum that {host} does not reach.")
+        positions = {node["ID"]: node for node in self.observed if "Position" in node}
+        if led := [node for node in positions.values() if node["Position"]["HasLeader"]]:
+            raise Refusal(f"{_names(led)} answers another manager and has a leader, so the cluster has a quorum.")
+        voters = [node for node in best["Nodes"] if node["Votes"]]
+        running = {it["NodeID"] for it in self.managers.values()} | positions.keys()
+        if 2 * sum(node["ID"] in running for node in voters) > len(voters):
+            errors = "".join(f"\n{name}: {it['Error']}" for name, it in self.managers.items() if it["Error"])
+            raise Refusal(
+                f"most managers run ({_names([it for it in voters if it['ID'] in running])}), so they can elect a "
+                f"leader. If they have none in a minute, check that they reach each other on 2377/tcp.{errors}"
+            )
+        for node in (it for it in voters if it["ID"] in self.alive - self.logged_in):
+            if node["ID"] not in positions or _position(positions[node["ID"]]) > _position(best):
+                raise Refusal(
+                    f"the manager {node['Hostname']} ({node['Addr']}) runs and may have a newer state than {host}, but "
+                    "this machine cannot log in to it. Mend the login or the inventory, or switch it off."
+                )
+
+    # --- plans -------------------------------------------------------------------------------------------------------
+
+    def _forcing(self, host: str) -> Json:
+        best = self.managers[host]
+        lost = [node for node in best["Nodes"] if node["ID"] not in self.alive]
+        kept = _kept(lost, best.get("Volumes", ()))
+        removed = [node for node in lost if node["ID"] not in kept]
+        hostnames = {node["ID"]: node["Hostname"] for node in removed}
+        volumes = [_volume(it, hostnames, best["Now"]) for it in best.get("Volumes", ()) if it["NodeID"] in hostnames]
+        staying = [node for node in best["Nodes"] if node["ID"] in self.alive and node["ID"] != best["NodeID"]]
+        term, index = _position(best)
+        age = age_text(_seconds_since(best["ChangedAt"], best["Now"]))
+        lines = [
+            f"{host} becomes the only manager. It has the newest state (term {term}, index {index}), last changed "
+            f"{age} ago."
+        ]
+        if best.get("FromBackup"):
+            lines = [
+                f"{host} becomes the only manager, from the state backup of {best['ChangedAt'][:19]}Z ({age} old). "
+                "Services go back to that time."
+            ]
+        lines += [f"These nodes stay, and managers among them join again: {_names(staying)}."] if staying else []
+        lines += [f"Node {node['Hostname']} ({node['Addr']}) is lost, and is removed." for node in removed]
+        lines += [*map(_volume_line, volumes), *kept.values()]
+        lines += [
+            _last_backup_line(it)
+            for it in best.get("Volumes", ())
+            if it.get("LastTime") and it["NodeID"] not in self.alive
+        ]
+        lines += self._warnings(lost, best["Nodes"])
+        lines.append(
+            "Changes that only the lost managers have, and all writes after each backup, are lost. The lost hosts must "
+            "stay switched off."
+        )
+        return {
+            "action": FORCE,
+            "host": host,
+            "position": [term, index],
+            "from_backup": bool(best.get("FromBackup")),
+            "lost": [node["ID"] for node in lost],
+            "kept": kept,
+            "lost_hosts": self._hosts_of(removed, best["Nodes"]),
+            "volumes": volumes,
+            "lines": lines,
+        }
+
+    def _with_quorum(self, host: str) -> Json:
+        """The cluster's record tells an unfinished recovery, and the hosts that an inventory should no longer list."""
+        nodes, recovery = self.managers[host]["Nodes"], self.managers[host].get("Recovery")
+        lost = [node for node in recovery["Lost"] if node["ID"] not in self.alive] if recovery else []
+        present = {node["ID"] for node in nodes}
+        if recovery and not recovery["Finished"]:
+            kept = _kept([node for node in lost if node["ID"] in present], self.managers[host].get("Volumes", ()))
+            return {
+                "action": RESUME,
+                "host": host,
+                "lost": [node["ID"] for node in lost if node["ID"] in present],
+                "kept": kept,
+                "lost_hosts": self._hosts_of([node for node in lost if node["ID"] not in kept], nodes),
+                "lines": [
+                    f"The recovery of {recovery['At'][:19]}Z is not finished. {host} has a quorum.",
+                    *kept.values(),
+                ],
+            }
+        if hosts := self._hosts_of([node for node in lost if node["ID"] not in present], nodes):
+            line = (
+                f"The cluster has a quorum. A recovery has removed {', '.join(hosts)}, which the inventory still lists."
+            )
+            return {"action": FORGET, "host": host, "lost_hosts": hosts, "lines": [line]}
+        raise Refusal(
+            f"the cluster has a quorum, as {host} confirms. For a host that is lost, use `swarm host replace`."
+        )
+
+    def _is_host_of(self, name: str, node: Json) -> bool:
+        return bool(node["Hostname"] == name or node["Addr"] in self.addresses[name])
+
+    def _hosts_of(self, lost: list[Json], nodes: list[Json]) -> list[str]:
+        """The inventory's hosts that are only these nodes. One that answers stays, unless it knows of its removal."""
+        lost_ids = {node["ID"] for node in lost}
+        others = [node for node in nodes if node["ID"] not in lost_ids]
+
+        def is_only_lost(name: str) -> bool:
+            is_lost = any(self._is_host_of(name, node) for node in lost)
+            return is_lost and not any(self._is_host_of(name, node) for node in others)
+
+        answering = {name for name, report in self.reports.items() if not report["Error"].startswith(_REMOVED)}
+        return [name for name in sorted(self.addresses) if name not in answering and is_only_lost(name)]
+
+    def _warnings(self, lost: list[Json], nodes: list[Json]) -> list[str]:
+        outside = [name for name, it in self.reports.items() if it["State"] in _OUTSIDE]
+        machines = {node["ID"] for node in self.observed if node["Presence"] == "machine"}
+        found = [f"{name}: {it['Error']}" for name, it in self.members.items() if it["Error"]]
+        found += [
+            f"{name} is not in this state. Run `docker swarm leave --force` on it, and then `swarm init`."
+            for name, it in self.members.items()
+            if it["NodeID"] not in {node["ID"] for node in nodes}
+        ]
+        for node in lost:
+            if names := [name for name in outside if self._is_host_of(name, node)]:
+                found.append(
+                    f"{names[0]} runs, but is no member any more. Data on its disk is not used. It stays in the "
+                    "inventory, and `swarm init` adds it again."
+                )
+            elif node["ID"] in machines:
+                found.append(
+                    f"a machine answers at {node['Addr']}, but no agent. If that is {node['Hostname']}, its tasks may "
+                    "still run: switch it off."
+                )
+        found += [
+            f"{name} does not answer, and no node has its name or address. It stays in the inventory."
+            for name in sorted(self.addresses.keys() - self.reports.keys())
+            if not any(self._is_host_of(name, node) for node in nodes)
+        ]
+        return [f"Warning: {text}" for text in found]
+
+
+def _kept(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str]:
+    """The lost nodes with a volume that no survivor can take, and what to do about each, by id. They stay in the
+    cluster, because only then can a new server get their labels and their place in constraints."""
+    found = {}
+    for node in lost:
+        own, name = [it for it in volumes if it["NodeID"] == node["ID"]], node["Hostname"]
+        if constraints := sorted({text for it in own for text in it.get("Constraints", ())}):
+            found[node["ID"]] = (
+                f"Node {name} stays, and its volumes WAIT ({', '.join(sorted(it['Name'] for it in own))}): no survivor "
+                f"meets {' and '.join(constraints)}. Give it a new server with playbooks/replace_node.yml -e "
+                f"swarm_node={name}, or change the constraints and run `swarmctl volume recover {name}`."
+            )
+    return found
+
+
+def _last_backup_line(told: Json) -> str:
+    return (
+        f"Warning: the survivors know volume {told['Name']}'s last backup, of {told['LastTime'][:19]}Z, only on "
+        f"{', '.join(told['LastHosts'])}. To get it, start one of these hosts first."
+    )
+
+
+def _volume(told: Json, hostnames: Mapping[str, str], now: float) -> Json:
+    """In the format of recovery_plan.volume_entry, so that no older backup is taken than the user has seen."""
+    problem = "the survivors know of no backup within reach" if not told["Backup"] else ""
+    return {
+        "name": told["Name"],
+        "lost": hostnames[told["NodeID"]],
+        "backup": told["Backup"],
+        "time": told["Time"],
+        "order": [told["Generation"], told["Number"], told["Time"]],
+        "age": _seconds_since(told["Time"], now) if told["Time"] else 0,
+        "lacks_last": bool(told.get("LastTime")),
+        "problem": "its backup is a dump, which only you can load" if told["Dump"] else problem,
+    }
+
+
+def _volume_line(volume: Json) -> str:
+    if not volume["problem"]:
+        hope = "" if volume["lacks_last"] else ", or a newer one"
+        return f"Volume {volume['name']} of {volume['lost']} is recovered from {backup_text(volume)}{hope}."
+    return (
+        f"Volume {volume['name']} of {volume['lost']} may NOT be recovered: {volume['problem']}. If so, the lost nodes "
+        "stay and the volumes wait, unless you add -e swarm_abandon_volumes=true."
+    )

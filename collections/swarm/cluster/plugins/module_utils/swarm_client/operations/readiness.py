@@ -1,0 +1,34 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Asks a cluster whether it is healthy. swarm_ready and `swarm host drain` both use it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ..api.client import Client, ClientError
+from ..resources.health import problems, short_by_drains
+from ..resources.routes import floating_problems, router_problem, routers_of
+from ..resources.volumes import managed_volumes
+
+
+def look(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple[int, list[str]]]:
+    """Check once and return (healthy, (node count, problems)). A failed request counts as a problem.
+
+    `params` are the options of swarm_ready.
+    """
+    try:
+        nodes = client.get("/nodes")
+        services = client.get("/services", status=True) if params["services"] else []
+        routers = routers_of(client, nodes) if params.get("routers") else []
+        volumes = managed_volumes(client) if services and params.get("drained_slots") else []
+        floating = floating_problems(client, params.get("floating_addresses") or [])
+    except ClientError as error:
+        return False, (0, [str(error)])
+    ignored = [*params.get("ignore_services", ()), *short_by_drains(nodes, services, volumes)]
+    found = problems(nodes, services, params["nodes"], ignored, params.get("managers", True)) + floating
+    chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
+    found += filter(None, map(router_problem, chosen))
+    return not found, (len(nodes), found)

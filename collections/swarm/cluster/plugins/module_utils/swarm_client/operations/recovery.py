@@ -1,0 +1,406 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Recovers from the loss of nodes: restores their volumes elsewhere, removes the nodes, and waits for the tasks.
+
+It is the last step after each disaster, and needs a quorum. It keeps no state outside the cluster, and removes a node
+only after everything else. So the next run continues an interrupted one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+from ..api.client import ApiError, Client, ClientError
+from ..api.polling import TimedOut, until
+from ..deploy.progress import CRON_LABEL, runs_once
+from ..resources import volumes
+from ..resources.cluster import find_node, node_summary, service_summary
+from ..resources.declare import ATTEMPTS, Access
+from ..resources.patch import labels_of, read
+from . import recovery_plan, restore_plan
+from .recovery_plan import CONSTRAINTS, Json, is_lost, is_worse
+
+PATIENCE = 90.0
+"""Seconds for the managers to notice a loss, to find out who has the images, and for services without volumes."""
+POLL = 0.5  # seconds
+STATE_TIMEOUT = 300.0  # seconds for the state backup at the end
+_IMAGE_LEVEL = 4
+_STATE = "_state"
+
+
+class Recovery:
+    """`nodes` are the ids of the lost nodes. `successors` has the id or hostname of the node that takes the place of a
+    lost one; for a plan it need not have joined. `actions` lists what `run` has changed. Methods raise ClientError."""
+
+    def __init__(
+        self,
+        client: Client,
+        nodes: Sequence[str],
+        *,
+        successors: Mapping[str, str] | None = None,
+        abandon: bool = False,
+        timeout: float = 3600,
+    ) -> None:
+        self._client, self._ids, self._abandon, self._timeout = client, list(nodes), abandon, timeout
+        self._successors = dict(successors or {})
+        self._access = Access(client, False, timeout)
+        self._patience = min(PATIENCE, timeout)
+        self._hostnames: dict[str, str] = {}  # of the lost nodes, also after their removal
+        self.actions: list[str] = []
+        self.warnings: list[str] = []
+
+    def plan(self) -> Json:
+        """What `run` would do. Hosts read the repositories for it, and nothing else changes."""
+        lost = self._await_loss()
+        services, living = self._client.get("/services"), self._living()
+        managed = {volume["Name"] for volume in volumes.managed_volumes(self._client)}
+        entries, tied, notes = [], [], []
+        for node in lost:
+            entries += self._plan_volumes(node)
+            tied += recovery_plan.tied_services(services, node, living, managed, node["id"] in self._successors)
+            if node["id"] in self._successors and not self._is_shared(node):
+                notes += recovery_plan.exclusion_lines(services, node, living)
+        return recovery_plan.make_plan(lost, entries, tied, notes, self._without_images(), self._abandon)
+
+    def run(self, agreed: Json | None = None) -> Json:
+        """Carry the plan out. With `agreed`, no volume gets older data than that plan has shown."""
+        lost = self._await_loss()
+        for node in lost:
+            if node["id"] in self._successors and self._successor(node) is None:
+                raise ClientError(f"the successor of {node['hostname']} is not a ready node; it must join first")
+        # Only with its successor's labels and constraints can the cluster say where a volume goes.
+        plan = self._checked(self.plan(), agreed)
+        for node in lost:
+            self._demote(node)
+            self._hand_over(node)
+            self._warn_of_exclusions(node)
+        if self.actions:
+            plan = self._checked(self.plan(), plan)
+        restored = [volume for volume in plan["volumes"] if not volume["problem"]]
+        for volume in restored:
+            self._restore(volume)
+        for node in lost:
+            self._hand_over(node)  # an update that has found no node for long may have been rolled back
+            self._remove(node, [it["name"] for it in plan["volumes"] if it["problem"]])
+        return self._conclude(plan, restored)
+
+    def _checked(self, plan: Json, agreed: Json | None) -> Json:
+        if agreed and (setbacks := recovery_plan.setbacks(plan["volumes"], agreed)):
+            raise ClientError("\n".join([*setbacks, "No volume was changed. The next run shows the new plan."]))
+        if plan["refusals"]:
+            raise ClientError("\n".join(plan["refusals"]))
+        return plan
+
+    # --- reading -----------------------------------------------------------------------------------------------------
+
+    def _nodes(self) -> list[Json]:
+        return [node_summary(node) for node in self._client.get("/nodes")]
+
+    def _living(self) -> list[Json]:
+        return [node for node in self._nodes() if not is_lost(node) and node["id"] not in self._ids]
+
+    def _successor(self, lost: Json) -> Json | None:
+        others = [node for node in self._client.get("/nodes") if node["ID"] not in self._ids]
+        found = find_node(others, name) if (name := self._successors.get(lost["id"])) else None
+        return node_summary(found) if found and read(found, "Status.State") == "ready" else None
+
+    def _is_shared(self, lost: Json) -> bool:
+        """Whether the node's successor also takes the place of another host."""
+        sharing = [node_id for node_id, name in self._successors.items() if name == self._successors[lost["id"]]]
+        return any(self._hostnames.get(node_id, lost["hostname"]) != lost["hostname"] for node_id in sharing)
+
+    def _await_loss(self) -> list[Json]:
+        """The lost nodes. One that was removed has no role, and is left out if no volume names it."""
+
+        def ask() -> tuple[bool, list[Json]]:
+            found = [node for node in self._nodes() if node["id"] in self._ids]
+            return all(map(is_lost, found)), found
+
+        if strangers := sorted(self._successors.keys() - set(self._ids)):
+            raise ClientError(f"{', '.join(strangers)} has a successor, but is not among the lost nodes")
+        if named := [node for node in self._nodes() if node["hostname"] in self._ids]:
+            raise ClientError(f"{named[0]['hostname']} is a hostname, which two nodes can have; give the node's id")
+        try:
+            listed = {node["id"]: node for node in until(ask, self._patience, POLL)}
+        except TimedOut as error:
+            names = ", ".join(node["hostname"] for node in error.last if not is_lost(node))
+            advice = "A host that runs loses nothing if you remove it with playbooks/remove_node.yml."
+            raise ClientError(f"{names} is not down, so nothing was changed. {advice}") from None
+        removed = {
+            it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
+            for it in volumes.managed_volumes(self._client)
+        }
+        known = removed | listed
+        self._hostnames |= {node_id: node["hostname"] for node_id, node in known.items()}
+        return [known[node_id] for node_id in dict.fromkeys(self._ids) if node_id in known]
+
+    def _cluster_plan(self, lost: Json, target: str) -> list[Json]:
+        """The cluster refuses while other hosts hear the lost one, which they believe for a while after its loss."""
+        deadline = time.monotonic() + self._patience
+        while volumes.owned_by(self._client, lost["id"]):
+            try:
+                return list(self._client.get(f"/swarm-agent/v1/recovery/{lost['id']}", node=target))
+            except ApiError as error:
+                if error.status != 409 or time.monotonic() > deadline:
+                    raise ClientError(error.reason) from None
+            time.sleep(POLL)
+        return []
+
+    def _plan_volumes(self, lost: Json) -> list[Json]:
+        """The volumes go to the successor, unless one of them gets newer data elsewhere, or can run only there."""
+        successor = self._successor(lost)
+        is_due = lost["id"] in self._successors and (successor is None or self._lacks_handover(lost, successor))
+        if lost["id"] not in self._successors:
+            return [recovery_plan.with_way_out(volume) for volume in self._listed(lost, "", is_due)]
+        if successor is None:
+            return self._listed(lost, "", is_due)
+        self._refuse_own_data(lost, successor)
+        preferred = self._listed(lost, successor["id"], is_due)
+        if not any(volume["problem"] or volume["warnings"] for volume in preferred):
+            return preferred
+        chosen = self._listed(lost, "", is_due)
+        named = {volume["name"]: volume for volume in preferred}
+        return chosen if any(is_worse(named.get(it["name"], it), it) for it in chosen) else preferred
+
+    def _listed(self, lost: Json, target: str, awaits_successor: bool) -> list[Json]:
+        """The plan, after each new owner has read the repository."""
+        failures = {}
+        for found in self._cluster_plan(lost, target):
+            if found["Configured"]:
+                try:
+                    self._job(found["Volume"], "backups/refresh", {"Node": found["NodeID"]})
+                except ClientError as error:
+                    failures[found["Volume"]] = f"its backups cannot be read: {error.reason}"
+        entries = [
+            recovery_plan.volume_entry(found, lost, time.time(), awaits_successor)
+            for found in self._cluster_plan(lost, target)
+        ]
+        return [{**entry, "problem": failures.get(entry["name"], entry["problem"])} for entry in entries]
+
+    def _refuse_own_data(self, lost: Json, successor: Json) -> None:
+        """A host that has only left the cluster and joined it again still has its volumes."""
+        for volume in volumes.owned_by(self._client, lost["id"]):
+            if any(it["NodeID"] == successor["id"] and not it.get("ID") for it in volume["Copies"]):
+                name, host = volume["Name"], successor["hostname"]
+                raise ClientError(
+                    f"{host} has data of volume {name}, which may be newer than any backup. Keep it with `swarmctl "
+                    f"volume adopt {name} {host} --force`, or take the backup with `swarmctl volume recover "
+                    f"{lost['id']}`. Then run this again."
+                )
+
+    def _without_images(self) -> dict[str, str]:
+        if volumes.level_of(self._client) < _IMAGE_LEVEL:
+            return {}
+
+        def ask() -> tuple[bool, list[Json]]:
+            images = self._client.get("/swarm-agent/v1/images/copies")
+            return all(image["State"] != "checking" for image in images), images
+
+        try:
+            images = until(ask, self._patience, POLL)
+        except TimedOut as error:
+            images = error.last
+        return recovery_plan.without_images(images, self._client.get("/services"))
+
+    # --- changing ----------------------------------------------------------------------------------------------------
+
+    def _job(self, name: str, action: str, request: Json, timeout: float | None = None) -> None:
+        """Run a job of a volume to its end. The job of an interrupted run may still be at work."""
+        path, access = f"{volumes.PATH}/{name}", Access(self._client, False, timeout or self._timeout)
+
+        def start() -> tuple[bool, str]:
+            try:
+                return True, self._client.post(f"{path}/{action}", request)["Job"]
+            except ApiError as error:
+                if not error.transient and "is busy with" not in error.reason:
+                    raise ClientError(error.reason) from None
+                time.sleep(POLL)
+                return False, error.reason
+
+        def ask() -> tuple[bool, str]:
+            state = self._client.get(f"{path}/backups")
+            if ended := [it for it in state["Outcomes"] if it["Job"] == job]:
+                return True, ended[0].get("Error", "")
+            if read(state, "Job.ID") != job:
+                return True, f"the job's result is not known any more; see `swarmctl volume backups {name}`"
+            return False, read(state, "Job.Step") or "it has started"
+
+        job = access.wait_until(start, f"volume {name} is still busy")
+        if failure := access.wait_until(ask, f"the job of volume {name} has not ended"):
+            raise ClientError(failure)
+
+    def _restore(self, volume: Json) -> None:
+        """The generation ties the request to the lost data, and the cluster gives up if their owner returns."""
+        name = volume["name"]
+        if self._client.get(f"{volumes.PATH}/{name}")["State"] != "unavailable":
+            raise ClientError(f"the owner of volume {name} is not lost any more, so its data stays")
+        request = {"Snapshot": volume["backup"], "Node": volume["node_id"], "ReplaceGeneration": volume["generation"]}
+        try:
+            self._job(name, "restore", request)
+        except ClientError as error:
+            raise ClientError(f"volume {name} is not recovered, and no node was removed: {error.reason}") from None
+        self.actions.append(f"recovered volume {name} on {volume['host']}")
+
+    def _update(self, path: str, change: Callable[[Json], Json]) -> bool:
+        """Change the spec of a node or a service. Returns whether it differed."""
+        for attempts_left in reversed(range(ATTEMPTS)):
+            found = self._client.get(path)
+            if (wanted := change(found["Spec"])) == found["Spec"]:
+                break
+            try:
+                self._client.post(f"{path}/update", wanted, version=found["Version"]["Index"])
+            except ApiError as error:
+                if not error.conflict or not attempts_left:
+                    raise
+            else:
+                return True
+        return False
+
+    def _demote(self, lost: Json) -> None:
+        """A lost manager counts for the quorum, and gives no vote."""
+        path = f"/nodes/{lost['id']}"
+        if lost["role"] and self._update(path, lambda spec: {**spec, "Role": "worker"}):
+            self.actions.append(f"demoted {lost['hostname']}")
+        if lost["role"]:
+            self._access.wait_until(
+                lambda: (not self._client.get(path).get("ManagerStatus"), "it is in the raft group"),
+                f"{lost['hostname']} is not demoted",
+            )
+
+    def _stale_services(self, lost: Json, successor: Json) -> dict[str, list[str]]:
+        """The new constraints of the services that name the lost node, by the services' names."""
+        living, is_shared = self._living(), self._is_shared(lost)
+        return {
+            service["Spec"]["Name"]: wanted
+            for service in self._client.get("/services")
+            if (wanted := recovery_plan.repointed(service["Spec"], lost, successor, living, is_shared=is_shared))
+            != (read(service["Spec"], CONSTRAINTS) or [])
+        }
+
+    def _lacks_handover(self, lost: Json, successor: Json) -> bool:
+        lacks_labels = recovery_plan.inherited_labels(lost).keys() - successor["labels"].keys()
+        return bool(lacks_labels or self._stale_services(lost, successor))
+
+    def _hand_over(self, lost: Json) -> None:
+        """Give the successor the lost node's labels, and its place in constraints. The successor's own labels win."""
+        if (successor := self._successor(lost)) is None:
+            return
+        labels, host = recovery_plan.inherited_labels(lost), successor["hostname"]
+
+        def labelled(spec: Json) -> Json:
+            return {**spec, "Labels": labels | (spec.get("Labels") or {})}
+
+        if labels and self._update(f"/nodes/{successor['id']}", labelled):
+            self.actions.append(f"gave {host} the labels of {lost['hostname']}")
+        for name, constraints in self._stale_services(lost, successor).items():
+
+            def placed(spec: Json, constraints: list[str] = constraints) -> Json:
+                template = spec["TaskTemplate"]
+                placement = {**template["Placement"], "Constraints": constraints}
+                return {**spec, "TaskTemplate": {**template, "Placement": placement}}
+
+            self._update(f"/services/{name}", placed)
+            self.actions.append(f"put {host} into the constraints of service {name}")
+            self.warnings.append(
+                f"service {name} now has the constraints {', '.join(constraints)}. If a file names "
+                f"{lost['hostname']} or its id for it, change that before the next deployment."
+            )
+
+    def _warn_of_exclusions(self, lost: Json) -> None:
+        """Those that remain after the handover."""
+        if (successor := self._successor(lost)) is None:
+            return
+        living = self._living()
+        self.warnings += [
+            f"service {it['Spec']['Name']} was kept off {lost['hostname']}, but may run on {successor['hostname']}, "
+            "which replaces other hosts too"
+            for it in self._client.get("/services")
+            if recovery_plan.exclusions(it["Spec"], lost, living)
+        ]
+
+    def _remove(self, lost: Json, abandoned: list[str]) -> None:
+        if not lost["role"]:
+            return
+        path = f"/nodes/{lost['id']}"
+        owned = {volume["Name"] for volume in volumes.owned_by(self._client, lost["id"])}
+        if owned and owned <= set(abandoned):
+            consent = {volumes.LABEL: volumes.ABANDON}
+            self._update(path, lambda spec: {**spec, "Labels": (spec.get("Labels") or {}) | consent})
+        self._client.delete(path)
+        self.actions.append(f"removed node {lost['id']} ({lost['hostname']})")
+
+    # --- the end -----------------------------------------------------------------------------------------------------
+
+    def _conclude(self, plan: Json, restored: list[Json]) -> Json:
+        """Wait for the tasks, and say what is left to do. An interrupted run may have restored other volumes."""
+        of_backups = self._renew_backups() if self.actions else []
+        imageless = self._without_images()
+        listed = volumes.managed_volumes(self._client)
+        waiting = [volume for volume in listed if volume["State"] == "unavailable"]
+        able = [it["Name"] for it in listed if it not in waiting and imageless.keys().isdisjoint(it["Services"])]
+        own = [volume["name"] for volume in restored if volume["name"] in able]
+        failed, blocked = volumes.await_tasks(self._client, own, self._timeout)
+        lines = [f"Volume {it['name']} is on {it['host']}, with {recovery_plan.backup_text(it)}." for it in restored]
+        lines += [
+            f"Volume {it['Name']} has no data, and its tasks wait. See `swarmctl volume recover {it['NodeID']}`."
+            for it in waiting
+        ]
+        lines += recovery_plan.image_lines(imageless)
+        # A service may need one that lacks its image or its data.
+        if failed and not imageless and not waiting:
+            raise ClientError("\n".join([*lines, f"The lost nodes are removed, but {'; '.join(failed)}"]))
+        stuck = [it["name"] for it in plan["services"] if not it["follows"]]
+        excused = {*imageless, *stuck, *(name for volume in waiting for name in volume["Services"])}
+        short = self._short_services(excused, 0 if excused else self._patience)
+        self.warnings += [*failed, *blocked]
+        lines += [f"Service {name} cannot run until you change its constraints." for name in stuck]
+        lines += [
+            f"Service {it['name']} has {it['running']} of {it['desired']} tasks; see `swarmctl explain {it['name']}`."
+            for it in short
+        ]
+        return {
+            "plan": plan,
+            "projects": recovery_plan.projects_of(imageless),
+            "waiting": [volume["Name"] for volume in waiting],
+            "services": sorted({*excused, *(it["name"] for it in short)}),
+            "lines": lines + of_backups,
+        }
+
+    def _renew_backups(self) -> list[str]:
+        """Back up the state, whose last backup has the lost nodes, and say what is wrong off the site. A failure is
+        only reported. A restore of the cluster turns its backups on later."""
+        try:
+            if restore_plan.progress_in(labels_of(self._client.get("/swarm"))):
+                return []
+            self._client.get(f"{volumes.PATH}/{_STATE}/backups")
+        except ApiError:  # state backups are off, or the cluster is too old for them
+            return []
+        try:
+            self._job(_STATE, "backups", {}, min(STATE_TIMEOUT, self._timeout))
+            lines = ["A new state backup has the present nodes."]
+        except ClientError as error:
+            lines = [f"The state has no new backup: {error.reason}. Try again with `swarmctl state backup`."]
+        with contextlib.suppress(ApiError):
+            copies = self._client.get("/swarm-agent/v1/offsite")["Copies"]
+            if failing := [it["Volume"] for it in copies if it["State"] in ("failed", "late")]:
+                lines.append(f"The off-site copy of {', '.join(failing)} is not in step; run `swarmctl offsite sync`.")
+        return lines
+
+    def _short_services(self, excused: set[str], seconds: float) -> list[Json]:
+        """The services that lack tasks after this time. Those that end by themselves are left out."""
+
+        def ask() -> tuple[bool, list[Json]]:
+            lasting = [
+                service_summary(service)
+                for service in self._client.get("/services", status=True)
+                if not runs_once(service) and CRON_LABEL not in labels_of(service)
+            ]
+            short = [it for it in lasting if it["running"] < it["desired"] and it["name"] not in excused]
+            return not short, short
+
+        with contextlib.suppress(TimedOut):
+            until(ask, seconds, POLL)
+        return ask()[1]

@@ -1,0 +1,286 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Decides what the recovery from lost nodes does, and puts it into words. No I/O; the caller gives the time.
+
+A successor takes a lost node's labels, and perhaps its name. Services that have waited for that node then start at
+once. So the plan also looks for their data outside managed volumes, which would begin empty.
+"""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any
+
+from ..resources.patch import labels_of, read
+
+Json = dict[str, Any]
+CONSTRAINTS = "TaskTemplate.Placement.Constraints"
+PAGE = "docs/how-to/disasters.md"
+_STACK = "com.docker.stack.namespace"
+_EQUALS = re.compile(r"\s*([\w.-]+)\s*==\s*(.*?)\s*")
+_NAMES = ("node.id", "node.hostname")
+_OF_THE_SYSTEM = re.compile(r"/((dev|proc|sys|run|var/run)(/.*)?)?")
+
+
+def is_lost(node: Json) -> bool:
+    """Whether the managers count the node as down."""
+    return bool(node["state"] == "down")
+
+
+def inherited_labels(node: Json) -> dict[str, str]:
+    """The labels that a successor gets. The cluster's own ones describe one machine, or come from the inventory."""
+    return {name: text for name, text in node["labels"].items() if not name.startswith("swarm.")}
+
+
+# --- constraints -----------------------------------------------------------------------------------------------------
+
+
+def _asked(constraint: str) -> tuple[str, str]:
+    """The key and the value of a constraint with `==`. Only a label's name is case-sensitive."""
+    found = _EQUALS.fullmatch(constraint)
+    if not found:
+        return "", ""
+    key = found[1]
+    return key.lower() if key.lower() in _NAMES else key, found[2].lower()
+
+
+def _meets(node: Json, constraint: str) -> bool:
+    key, value = _asked(constraint)
+    known = {"node.id": node["id"], "node.hostname": node["hostname"]}
+    known |= {f"node.labels.{name}": text for name, text in node["labels"].items()}
+    return key in known and known[key].lower() == value
+
+
+def ties(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+    """The constraints of a service that the lost node has met, and that no living one meets."""
+    constraints = read(spec, CONSTRAINTS) or []
+    return [it for it in constraints if _meets(lost, it) and not any(_meets(node, it) for node in living)]
+
+
+def exclusions(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+    """The constraints with `!=` that name the lost node, and no living one."""
+
+    def names(node: Json, constraint: str) -> bool:
+        opposite = constraint.replace("!=", "==")
+        return "!=" in constraint and _asked(opposite)[0] in _NAMES and _meets(node, opposite)
+
+    constraints = read(spec, CONSTRAINTS) or []
+    return [it for it in constraints if names(lost, it) and not any(names(node, it) for node in living)]
+
+
+def repointed(spec: Json, lost: Json, successor: Json, living: Sequence[Json], *, is_shared: bool) -> list[str]:
+    """The service's constraints, with the successor in the place of the lost node. A successor of several hosts is not
+    excluded, because the service may have run on the others."""
+    stale = ties(spec, lost, living) + ([] if is_shared else exclusions(spec, lost, living))
+    names = {"node.id": successor["id"], "node.hostname": successor["hostname"]}
+
+    def rewritten(constraint: str) -> str:
+        key, operator = _asked(constraint.replace("!=", "=="))[0], "!=" if "!=" in constraint else "=="
+        return f"{key}{operator}{names[key]}" if constraint in stale and key in names else constraint
+
+    return [rewritten(constraint) for constraint in read(spec, CONSTRAINTS) or []]
+
+
+def _unmanaged_data(service: Json, managed: Collection[str]) -> list[str]:
+    """The service's volumes and folders of the host that it writes, and that have no backups."""
+    found = []
+    for mount in read(service, "Spec.TaskTemplate.ContainerSpec.Mounts") or []:
+        source = mount.get("Source") or ""
+        if not source or mount.get("ReadOnly"):
+            continue
+        if mount.get("Type") == "volume":
+            is_managed = source in managed or ("{{" in source and labels_of(service).get("swarm.volumes") == "managed")
+            driver = read(mount, "VolumeOptions.DriverConfig") or {}
+            is_elsewhere = (
+                driver.get("Name", "local") != "local" or (driver.get("Options") or {}).get("o", "bind") != "bind"
+            )
+            found += [] if is_managed or is_elsewhere else [f"volume {source}"]
+        elif mount.get("Type", "bind") == "bind" and not _OF_THE_SYSTEM.fullmatch(source):
+            found.append(f"folder {source}")
+    return found
+
+
+def tied_services(
+    services: Iterable[Json], lost: Json, living: Sequence[Json], managed: Collection[str], has_successor: bool
+) -> list[Json]:
+    """The services that could run only on the lost node."""
+    found = []
+    for service in services:
+        constraints = ties(service["Spec"], lost, living)
+        if not constraints:
+            continue
+        is_stopped = read(service, "Spec.Mode.Replicated.Replicas") == 0
+        found.append(
+            {
+                "name": service["Spec"]["Name"],
+                "lost": lost["hostname"],
+                "constraints": constraints,
+                "follows": has_successor,
+                "data": [] if is_stopped else _unmanaged_data(service, managed),
+            }
+        )
+    return found
+
+
+# --- volumes and images ----------------------------------------------------------------------------------------------
+
+
+def volume_entry(found: Json, lost: Json, now: float, awaits_successor: bool) -> Json:
+    """One volume of the plan. `found` is the cluster's own plan for it. A successor that has not joined yet may be the
+    only node that can take the volume, so until then a lack of nodes is no problem."""
+    backup = found.get("Snapshot") or {}
+    problem = "" if awaits_successor else found.get("Problem", "")
+    if found.get("Intact"):  # a living host has newer data than any backup
+        problem = found["Problem"]
+    elif not backup or (not found["NodeID"] and backup.get("Hostname") == lost["hostname"]):
+        lack = "no backup of it was found" if found["Configured"] else "it has no backups"
+        backup, problem = {}, found.get("Lack") or lack
+    elif backup["Dump"]:
+        problem = "its backup is a dump, which only you can load"
+    taken = datetime.datetime.fromisoformat(f"{backup['Time'][:19]}+00:00").timestamp() if backup else now
+    return {
+        "name": found["Volume"],
+        "generation": found["Generation"],
+        "lost": lost["hostname"],
+        "host": "" if awaits_successor else found["Hostname"],
+        "node_id": "" if awaits_successor else found["NodeID"],
+        "backup": backup.get("ID", ""),
+        "time": backup.get("Time", ""),
+        "order": [backup.get("Generation", 0), backup.get("Number", 0), backup.get("Time", "")],
+        "age": max(int(now - taken), 0),
+        "problem": problem,
+        "warnings": list(found.get("Warnings", ())),
+    }
+
+
+def with_way_out(entry: Json) -> Json:
+    """Add advice for a volume that has a backup, but no host to go to."""
+    if not entry["problem"] or not entry["backup"] or entry["node_id"]:
+        return entry
+    advice = f"for a new server with the old one's labels, use playbooks/replace_node.yml -e swarm_node={entry['lost']}"
+    return {**entry, "problem": f"{entry['problem']}; {advice}"}
+
+
+def is_worse(entry: Json, other: Json) -> bool:
+    """Whether the first plan for a volume gives it older data than the second, or none."""
+    return not other["problem"] and bool(entry["problem"] or list(entry["order"]) < list(other["order"]))
+
+
+def without_images(images: Iterable[Json], services: Iterable[Json]) -> dict[str, str]:
+    """The project of each service whose built image or content no host has. It is "" for a service outside of one."""
+    names = {name for image in images if image["State"] == "missing" for name in image["Services"]}
+    return {it["Spec"]["Name"]: labels_of(it).get(_STACK, "") for it in services if it["Spec"]["Name"] in names}
+
+
+# --- the whole plan --------------------------------------------------------------------------------------------------
+
+
+def make_plan(
+    nodes: list[Json],
+    volumes: list[Json],
+    services: list[Json],
+    notes: list[str],
+    imageless: dict[str, str],
+    abandon: bool,
+) -> Json:
+    """The plan in the format that the module returns."""
+    lines = [line for volume in volumes for line in _volume_lines(volume)]
+    lines += [_service_line(service) for service in services]
+    lines += notes + image_lines(imageless)
+    lines += [f"Node {node['id']} ({node['hostname']}) is removed." for node in nodes if node["role"]]
+    if any(not volume["problem"] for volume in volumes):
+        lines.append("All changes after each backup are lost. The lost hosts must stay switched off.")
+    return {
+        "nodes": [{key: node[key] for key in ("id", "hostname", "role")} for node in nodes],
+        "volumes": volumes,
+        "services": services,
+        "projects": projects_of(imageless),
+        "refusals": [] if abandon else _refusals(volumes, services),
+        "lines": lines,
+    }
+
+
+def _refusals(volumes: list[Json], services: list[Json]) -> list[str]:
+    found = [f"volume {it['name']} cannot be recovered: {it['problem']}" for it in volumes if it["problem"]]
+    found += [
+        f"service {it['name']} would start without its {' and '.join(it['data'])}. To keep it from starting, run: "
+        f"docker service scale {it['name']}=0"
+        for it in services
+        if it["follows"] and it["data"]
+    ]
+    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {PAGE}."
+    return [*found, advice] if found else []
+
+
+def setbacks(volumes: Iterable[Json], agreed: Json) -> list[str]:
+    """What has become worse since the user agreed to a plan."""
+    shown, found = {it["name"]: it for it in agreed.get("volumes", ())}, []
+    for volume in volumes:
+        before = shown.get(volume["name"])
+        if before is None:
+            found.append(f"volume {volume['name']} was not in the plan")
+        elif is_worse(volume, before):
+            now = volume["problem"] or f"its newest backup within reach is of {_moment(volume['time'])}"
+            found.append(f"volume {volume['name']} cannot get the backup of {_moment(before['time'])}: {now}")
+    return found
+
+
+def _volume_lines(volume: Json) -> list[str]:
+    if volume["problem"]:
+        fate = f"is NOT recovered: {volume['problem']}. Its tasks keep waiting."
+    else:
+        fate = f"goes to {volume['host'] or 'the new host'}, from {backup_text(volume)}."
+    return [f"Volume {volume['name']} {fate}", *(f"  Warning: {text}" for text in volume["warnings"])]
+
+
+def _service_line(service: Json) -> str:
+    name, constraints = service["name"], " and ".join(service["constraints"])
+    if not service["follows"]:
+        return f"Service {name} cannot run until you change its constraint {constraints}."
+    empty = f", WITHOUT its {' and '.join(service['data'])}, which the cluster has no backup of" * bool(service["data"])
+    return f"Service {name} ({constraints}) goes to the host that replaces {service['lost']}{empty}."
+
+
+def exclusion_lines(services: Iterable[Json], lost: Json, living: Sequence[Json]) -> list[str]:
+    """The services that will avoid the lost node's successor."""
+    return [
+        f"Service {it['Spec']['Name']} ({' and '.join(found)}) is kept off the host that replaces {lost['hostname']}."
+        for it in services
+        if (found := exclusions(it["Spec"], lost, living))
+    ]
+
+
+def backup_text(volume: Json) -> str:
+    """Which data a volume gets."""
+    return f"backup {volume['backup'][:8]} of {_moment(volume['time'])} ({age_text(volume['age'])} old)"
+
+
+def projects_of(imageless: dict[str, str]) -> list[str]:
+    """The projects that need a deployment."""
+    return sorted(set(imageless.values()) - {""})
+
+
+def image_lines(imageless: dict[str, str]) -> list[str]:
+    """What to do about lost images."""
+    lines = [
+        f"Project {project} needs `swarm deploy`: no host has the built image or the files of "
+        f"{', '.join(sorted(name for name, its in imageless.items() if its == project))}."
+        for project in projects_of(imageless)
+    ]
+    loose = sorted(name for name, project in imageless.items() if not project)
+    return lines + [f"Service {name} cannot start until you build its image again on a manager." for name in loose]
+
+
+def _moment(stamp: str) -> str:
+    return f"{stamp[:10]} {stamp[11:19]} UTC"
+
+
+def age_text(seconds: int) -> str:
+    """A length of time in its largest useful unit."""
+    for unit, length in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if seconds >= 2 * length:
+            return f"{seconds // length} {unit}"
+    return f"{seconds} s"

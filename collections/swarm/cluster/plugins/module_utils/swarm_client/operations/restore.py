@@ -1,0 +1,226 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The steps of a restore that run on the first new manager. A label of the cluster says how far they have come, so
+each step can run again."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+import os
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from ..api.client import ApiError, Client, ClientError, Unreachable
+from ..resources import volumes
+from ..resources.cluster import node_summary
+from ..resources.declare import ATTEMPTS, Access
+from . import restore_plan, restore_signs
+from .recovery_plan import PAGE
+from .restore_plan import LABEL, PAUSED, RESUMED, Json, Progress
+
+OFFSITE = "/swarm-agent/v1/offsite"
+STATE = "_state"
+# restic's errors are worded for a running cluster, which has these things in secrets.
+_ADVICE = {
+    "the secret in swarm.backup.password must hold the password that created the repository": (
+        "the password file must hold the password of the state backups"
+    ),
+    "the keys in the secret of swarm.backup.keys": "these keys",
+    "the secret in swarm.backup.keys": "the keys file",
+    "--backup or swarm_backup_id": "-e swarm_backup_id=ID",
+}
+
+
+@contextlib.contextmanager
+def _in_memory(content: bytes) -> Iterator[str]:
+    """The path of a file that root's other processes can open, and that is on no disk."""
+    with os.fdopen(os.memfd_create("restore"), "w+b") as file:
+        os.fchmod(file.fileno(), 0o600)
+        file.write(content)
+        file.flush()
+        yield f"/proc/{os.getpid()}/fd/{file.fileno()}"
+
+
+class Restore:
+    """Each public method is a state of swarm_restore. It returns the module's result, and raises ClientError."""
+
+    def __init__(self, module: Any, client: Client) -> None:
+        self._module, self._params, self._client = module, module.params, client
+        self._hosts: list[Json] = module.params["hosts"]
+        self._access = Access(client, module.check_mode, module.params["wait_timeout"])
+
+    def checked(self) -> Json:
+        """Refuse hosts that are in a cluster, unless an unfinished restore has formed it."""
+        node_ids = [node["ID"] for node in self._client.get("/nodes")] if self._progress() else []
+        if names := restore_plan.strangers(self._hosts, node_ids):
+            raise ClientError(
+                f"these servers are in a cluster, so nothing was changed: {', '.join(names)}\n"
+                "If an earlier run has finished the restore, there is nothing left to do. Otherwise use empty servers. "
+                f"If a manager of the lost cluster is left, restore nothing; see {PAGE}."
+            )
+        return {"changed": False, "begun": bool(node_ids)}
+
+    def planned(self) -> Json:
+        """Read the repository, and look for the original cluster."""
+        if self._module.check_mode and not os.path.exists(self._params["swarmctl"]):
+            return {"changed": False, "skipped": True, "msg": "without an agent, this host cannot read the repository"}
+        progress, wanted = self._progress(), self._params["backup"]
+        if progress and not progress.backup.startswith(wanted):
+            raise ClientError(f"these servers already have the state of backup {progress.backup[:8]}; use empty ones")
+        saved = json.loads(self._swarmctl("inspect", progress.backup if progress else wanted))
+        signs = [] if self._params["trial"] else self._signs(saved, progress)
+        options = {"abandon": self._params["abandon_volumes"], "trial": self._params["trial"], "signs": signs}
+        plan = restore_plan.make_plan(saved, self._hosts, time.time(), **options)
+        if progress:
+            plan["lines"].insert(0, "An earlier run has restored the state. This one does what is left.")
+        return {"changed": False, "plan": plan}
+
+    def restored(self) -> Json:
+        """Make this host the only manager of the saved state, and let it read the off-site copy."""
+        plan, progress = self._params["plan"], self._progress()
+        if progress and progress.backup != plan["backup"]:
+            raise ClientError(f"this host already has the state of backup {progress.backup[:8]}")
+        if self._module.check_mode:
+            return {"changed": progress is None}
+        if progress is None:
+            self._restore_state(plan)
+        self._access.wait_until(self._is_ready, "the restored manager is not ready")
+        if plan["is_copy"]:  # the address or the keys may be newer than the state
+            self._client.post(OFFSITE, {"Repository": self._params["repository"], "Keys": self._params["keys"]})
+        return {"changed": progress is None, "lost": self._lost(plan)}
+
+    def finished(self) -> Json:
+        """Turn the backups on again, unless this is a trial, and say which names must change."""
+        plan, progress = self._params["plan"], self._progress()
+        is_due = progress is not None and not self._params["trial"]
+        lines = []
+        if progress is not None and is_due and not self._module.check_mode:
+            self._mark(progress._replace(stage=RESUMED))
+            lines = self._resume_backups()
+            self._mark(None)
+        if not self._params["trial"]:
+            found = {name: restore_signs.addresses_of(name) for name in plan["names"]}
+            lines += restore_plan.name_lines(found, self._hosts)
+            lines += restore_plan.unknown_lines(plan["unknown_volumes"])
+        return {"changed": is_due, "lines": lines}
+
+    # --- the repository ----------------------------------------------------------------------------------------------
+
+    def _password(self) -> bytes:
+        return base64.b64decode(self._params["password"]).strip()
+
+    def _swarmctl(self, action: str, backup: str, *arguments: str) -> str:
+        with _in_memory(self._password()) as password, _in_memory(self._params["keys"].encode()) as keys:
+            options = ["--key-file", password, "--access-file", keys, *([f"--backup={backup}"] if backup else [])]
+            command = [self._params["swarmctl"], "state", action, *options, "--", *arguments]
+            code, output, errors = self._module.run_command([*command, self._params["repository"]])
+        if code:
+            reason = errors.strip().removeprefix("swarmctl: ").removeprefix("found no state backup; ")
+            for theirs, ours in _ADVICE.items():
+                reason = reason.replace(theirs, ours)
+            raise ClientError(f"cannot read the state backup: {reason}")
+        return str(output)
+
+    def _signs(self, saved: Json, progress: Progress | None) -> list[str]:
+        own = {host["address"] for host in self._hosts}
+        answers = restore_signs.signs_of_life(saved["Contents"], own, progress is not None)
+        return answers + restore_plan.later_backups(saved["Newest"], progress)
+
+    # --- the cluster -------------------------------------------------------------------------------------------------
+
+    def _progress(self) -> Progress | None:
+        try:
+            if not self._client.get("/info")["Swarm"].get("ControlAvailable"):
+                return None
+        except Unreachable:
+            return None
+        return restore_plan.progress_in(self._client.get("/swarm")["Spec"].get("Labels") or {})
+
+    def _restore_state(self, plan: Json) -> None:
+        with _in_memory(b"") as path:
+            self._swarmctl("fetch", plan["backup"], path)
+            request = {
+                "Path": path,
+                "Secret": base64.b64encode(self._password()).decode(),
+                "Progress": str(Progress(PAUSED, plan["backup"], plan["newest"])),
+                "ListenAddr": self._params["listen_addr"] or "",
+                "AdvertiseAddr": self._params["advertise_addr"] or "",
+                "DataPathAddr": self._params["data_path_addr"] or "",
+            }
+            self._client.post("/swarm-agent/v1/restore", request)
+
+    def _is_ready(self) -> tuple[bool, str]:
+        node_id = self._client.get("/info")["Swarm"]["NodeID"]
+        state = node_summary(self._client.get(f"/nodes/{node_id}"))["state"]
+        return state == "ready", f"its node is {state}"
+
+    def _lost(self, plan: Json) -> dict[str, str]:
+        """The successors of the old nodes that are left, or that volumes name. A worker may have survived."""
+        states = {node["ID"]: node_summary(node)["state"] for node in self._client.get("/nodes")}
+        owners = {volume["NodeID"] for volume in volumes.managed_volumes(self._client)}
+        lost = {node_id for node_id, state in states.items() if state != "ready"} | (owners - states.keys())
+        old = {*plan["successors"], *(volume["node_id"] for volume in plan["volumes"])}
+        return {it: plan["successors"].get(it, self._hosts[0]["hostname"]) for it in sorted(lost & old)}
+
+    def _mark(self, progress: Progress | None) -> None:
+        for attempts_left in reversed(range(ATTEMPTS)):
+            cluster = self._client.get("/swarm")
+            labels = {name: text for name, text in cluster["Spec"]["Labels"].items() if name != LABEL}
+            spec = {**cluster["Spec"], "Labels": labels | ({LABEL: str(progress)} if progress else {})}
+            try:
+                self._client.post("/swarm/update", spec, version=cluster["Version"]["Index"])
+            except ApiError as error:
+                if not error.conflict or not attempts_left:
+                    raise
+            else:
+                return
+
+    def _resume_backups(self) -> list[str]:
+        """The new state must be safe before the restore counts as done. The volumes' data is in the repository."""
+        if repository := self._client.get(OFFSITE)["Repository"]:
+            self._client.post(f"{OFFSITE}/sync", {"Resume": True})
+            self._await_copy()
+        else:
+            self._back_up_state()
+        lines = [f"Backups are on again. The new state is in {repository or self._params['repository']}."]
+        ready = [it["Name"] for it in volumes.managed_volumes(self._client) if it["State"] == "ready"]
+        return lines + self._begin_backups(
+            [it["name"] for it in self._params["plan"]["volumes"] if it["name"] in ready]
+        )
+
+    def _await_copy(self) -> None:
+        def of_state() -> Json:
+            return dict(self._client.get(OFFSITE)["Copies"][0])
+
+        self._access.wait_until(lambda: (not of_state()["Busy"], "it is busy"), "the state's off-site copy is not made")
+        if (found := of_state())["State"] != "ok":
+            reason = found.get("Problem") or found["State"]
+            raise ClientError(f"the cluster runs, but its state is not off the site: {reason}")
+
+    def _back_up_state(self) -> None:
+        path = f"{volumes.PATH}/{STATE}/backups"
+
+        def is_idle() -> tuple[bool, str]:
+            return not self._client.get(path).get("Job"), "its job runs"
+
+        self._access.wait_until(is_idle, "an earlier state backup has not ended")
+        job = self._client.post(path, {})["Job"]
+        self._access.wait_until(is_idle, "the state backup has not ended")
+        if errors := [it["Error"] for it in self._client.get(path)["Outcomes"] if it["Job"] == job and it.get("Error")]:
+            raise ClientError(f"the cluster runs, but its state backup has failed: {errors[0]}")
+
+    def _begin_backups(self, names: Sequence[str]) -> list[str]:
+        """Give the new hosts backups of their own. A large volume takes long, and the cluster reports a failure."""
+        begun: list[str] = []
+        lines = []
+        for name in names:
+            try:
+                if name not in begun:
+                    begun += self._client.post(f"{volumes.PATH}/{name}/backups", {})["Volumes"]
+            except ApiError as error:
+                lines.append(f"Volume {name} has no new backup yet ({error.reason}); see `swarmctl volume ls`.")
+        return [f"A new backup of {', '.join(begun)} has begun; `swarmctl volume ls` shows it."] * bool(begun) + lines

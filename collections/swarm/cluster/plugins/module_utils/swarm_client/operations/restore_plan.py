@@ -1,0 +1,233 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the restore of a lost cluster on new hosts. No I/O.
+
+`saved` is the output of `swarmctl state inspect`. Each of `hosts` has its inventory `name`, its `hostname`, its
+`address` in the cluster, the address at which it is `reached`, whether it is a `manager` and a `router`, and its
+`floating` address.
+"""
+
+from __future__ import annotations
+
+import datetime
+import ipaddress
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from ..rules.address_choice import is_address
+from . import encryption
+from .recovery_plan import PAGE, backup_text, image_lines
+
+Json = dict[str, Any]
+LABEL = "swarm.cluster.restore"
+PAUSED = "paused"
+RESUMED = "resumed"
+TRIAL_OPTION = "-e swarm_restore_trial=true"
+DEFAULT_PORT = 4789
+DEFAULT_CERTIFICATE_SECONDS = 90 * 86400
+
+
+class Progress(NamedTuple):
+    """The value of LABEL. `backup` is the restored state backup, and `newest` the repository's newest at that time."""
+
+    stage: str
+    backup: str
+    newest: str
+
+    def __str__(self) -> str:
+        return " ".join(self)
+
+
+def progress_in(labels: Mapping[str, str]) -> Progress | None:
+    """How far an unfinished restore has come; None for any other cluster."""
+    words = labels.get(LABEL, "").split()
+    return Progress(*words) if len(words) == len(Progress._fields) else None
+
+
+def later_backups(newest: Json, progress: Progress | None) -> list[str]:
+    """A sign that the original has run since the restore began: a paused cluster writes no state backup there."""
+    if progress is None or progress.stage != PAUSED or newest["ID"] == progress.newest:
+        return []
+    return [
+        f"it has made a state backup at {newest['Time'][:19]}Z, after these servers got theirs. If it was lost "
+        "since, restore that one on empty servers"
+    ]
+
+
+def strangers(hosts: Sequence[Json], node_ids: Sequence[str]) -> list[str]:
+    """The hosts that are in a cluster, but are none of these nodes of an unfinished restore."""
+    members = [host for host in hosts if host["local_state"] not in ("absent", "inactive")]
+    ours = {*node_ids, ""} if node_ids else set()  # a host that still joins has no id
+    return [host["name"] for host in members if host["node_id"] not in ours]
+
+
+def successors(old: Sequence[Json], hosts: Sequence[Json]) -> dict[str, Json]:
+    """The new host of each old node: the one with its hostname, else with its address, else the least burdened one."""
+    found: dict[str, Json] = {}
+    for theirs, ours in (("Hostname", "hostname"), ("Address", "address")):
+        known = {host[ours]: host for host in hosts}
+        found = {node["ID"]: known[node[theirs]] for node in old if node[theirs] in known} | found
+    for node in (it for it in old if it["ID"] not in found):
+        burden = Counter(host["name"] for host in found.values())
+        ranks = [(burden[host["name"]], host["manager"] != bool(node["Manager"])) for host in hosts]
+        found[node["ID"]] = hosts[ranks.index(min(ranks))]
+    return found
+
+
+def make_plan(saved: Json, hosts: Sequence[Json], now: float, *, abandon: bool, trial: bool, signs: list[str]) -> Json:
+    """The plan in the format that the module returns. `signs` say why the original cluster seems to run."""
+    contents = saved["Contents"]
+    heirs = successors(contents["Hosts"], hosts)
+    volumes = [_volume(volume, heirs, now) for volume in contents["Volumes"]]
+    backup = _backup(saved["Snapshot"], now)
+    addresses = [host["address"] for host in hosts]
+    return {
+        **backup,
+        "newest": saved["Newest"]["ID"],
+        "cluster_id": contents["ClusterID"],
+        "is_copy": contents["IsCopy"],
+        "encrypted": contents["Encrypted"] or bool(encryption.public(addresses)),
+        "variables": _variables(contents),
+        "successors": {node_id: host["hostname"] for node_id, host in heirs.items()},
+        "volumes": volumes,
+        "unknown_volumes": contents["UnknownVolumes"],
+        "names": [name["Name"] for name in contents["Names"]],
+        "lines": [
+            f"Cluster {contents['ClusterID']} gets its state from {backup_text(backup)}.",
+            *_host_lines(contents["Hosts"], hosts, heirs),
+            *map(_volume_line, volumes),
+            *unknown_lines(contents["UnknownVolumes"]),
+            *(f"Volumes that are newer than the state may be missing here: {why}" for why in contents["Unlisted"]),
+            *(f"Service {name} starts WITHOUT its {' and '.join(data)}." for name, data in _unmanaged(contents)),
+            *image_lines(contents["Built"]),
+            *_notes(contents, hosts, now),
+            *_ending(trial),
+        ],
+        "refusals": [*([] if trial else _alive(signs)), *([] if abandon else _losses(contents, volumes))],
+    }
+
+
+def _backup(snapshot: Json | None, now: float) -> Json:
+    if not snapshot:
+        return {"backup": "", "time": "", "order": [], "age": 0}
+    taken = datetime.datetime.fromisoformat(f"{snapshot['Time'][:19]}+00:00").timestamp()
+    order = [snapshot.get("Generation", 0), snapshot.get("Number", 0), snapshot["Time"]]
+    return {"backup": snapshot["ID"], "time": snapshot["Time"], "order": order, "age": max(int(now - taken), 0)}
+
+
+def _volume(volume: Json, heirs: Mapping[str, Json], now: float) -> Json:
+    snapshot = volume.get("Snapshot")
+    is_dump = bool(snapshot and snapshot["Dump"])
+    return {
+        **_backup(snapshot, now),
+        "name": volume["Name"],
+        "node_id": volume["NodeID"],
+        "host": heirs.get(volume["NodeID"], {}).get("hostname", ""),
+        "problem": "its backup is a dump, which only you can load" if is_dump else volume["Problem"],
+    }
+
+
+def _variables(contents: Json) -> Json:
+    """What the inventory must say, because its defaults would contradict the state."""
+    variables: Json = {}
+    if contents["DataPathPort"] not in (0, DEFAULT_PORT):
+        variables["swarm_cluster_settings"] = {"data_path_port": contents["DataPathPort"]}
+    if contents["CertificateSeconds"] not in (0, DEFAULT_CERTIFICATE_SECONDS):
+        variables["swarm_certificates_expiry"] = f"{contents['CertificateSeconds']}s"
+    return variables
+
+
+def _host_lines(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
+    for host in hosts:
+        names = [node["Hostname"] for node in old if heirs[node["ID"]] is host]
+        former = " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+        role = "manager" if host["manager"] else "worker"
+        yield f"{host['hostname']} ({host['address']}) becomes a {role}{former and f' in the place of {former}'}."
+
+
+def _volume_line(volume: Json) -> str:
+    if volume["problem"]:
+        return f"Volume {volume['name']} is NOT restored: {volume['problem']}. Its tasks keep waiting."
+    return f"Volume {volume['name']} gets {backup_text(volume)}."
+
+
+def unknown_lines(names: Sequence[str]) -> list[str]:
+    """About volumes that only the repository knows. Their passwords are not in the state, so nothing can read them.
+    They are no refusal, because the repository of a removed volume stays for ever."""
+    if not names:
+        return []
+    name = names[0] if len(names) == 1 else "VOLUME"
+    return [
+        *(f"Volume {it} is NOT restored: it has backups, but was created after the state backup or removed before it."
+          for it in names),
+        "  A deployment starts such a volume EMPTY. To get its data back, deploy with its former backup password, and "
+        "run these before clients write to it:",
+        f"    `swarmctl volume backup {name}` and `swarmctl offsite sync`, if its repository is cluster",
+        f"    `swarmctl volume backups {name}`",
+        f"    `swarmctl volume restore {name} ID`, with the newest one that is noted as earlier data",
+    ]  # fmt: skip
+
+
+def _unmanaged(contents: Json) -> list[tuple[str, list[str]]]:
+    return sorted(contents["Unmanaged"].items())
+
+
+def _notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[str]:
+    floating = {host["floating"].partition("/")[0] for host in hosts}
+    for address in (it for it in contents["Floating"] if it.partition("/")[0] not in floating):
+        yield f"The floating address {address} is not kept. To keep it, add -e swarm_router_address={address}"
+    if contents["Names"] and not any(host["router"] for host in hosts):
+        yield "No new host is a router, so no site is served."
+    for name in (it for it in contents["Names"] if 0 < it["NotAfter"] < now):
+        yield f"The certificate of {name['Name']} has expired. See `swarmctl route ls` afterwards for its renewal."
+    for host in hosts:
+        for subnet in (it for it in contents["Subnets"] if _is_in(host["address"], it)):
+            yield f"{host['hostname']} has an address in {subnet}, which a network of the cluster uses too."
+    if contents["Autolock"]:
+        yield "Autolock stays on, with the key of the backup's time. `docker swarm unlock-key` shows it afterwards."
+
+
+def _is_in(address: str, subnet: str) -> bool:
+    return is_address(address) and ipaddress.ip_address(address) in ipaddress.ip_network(subnet, strict=False)
+
+
+def _ending(trial: bool) -> list[str]:
+    if trial:
+        return [
+            "This is a trial: the cluster writes to no repository outside of its hosts.",
+            "Its services and scheduled jobs DO run, with their real secrets. They can send mail and call others.",
+        ]
+    return ["All changes after each backup are lost. The old hosts must stay switched off."]
+
+
+def _alive(signs: list[str]) -> list[str]:
+    advice = (
+        "A second cluster would mix its backups with those of the first. If that one is lost, switch its hosts off. "
+        f"To try a restore beside it, add {TRIAL_OPTION}"
+    )
+    return [*(f"the original cluster still runs: {sign}" for sign in signs), advice] if signs else []
+
+
+def _losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
+    found = [f"volume {it['name']} cannot be restored: {it['problem']}" for it in volumes if it["problem"]]
+    found += [f"service {name} would start without its {' and '.join(data)}" for name, data in _unmanaged(contents)]
+    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {PAGE}."
+    return [*found, advice] if found else []
+
+
+def name_lines(found: Mapping[str, Sequence[str]], hosts: Sequence[Json]) -> list[str]:
+    """Which names must change in DNS. `found` has their present addresses."""
+    routers = [host for host in hosts if host["router"]]
+    floating = sorted({host["floating"].partition("/")[0] for host in routers} - {""})
+    reached = [host["reached"] if is_address(host["reached"]) else host["address"] for host in routers]
+    right = {*floating, *reached, *(host["address"] for host in routers)}
+    if not routers:
+        return []
+    wrong = {name: addresses for name, addresses in found.items() if not addresses or not right.issuperset(addresses)}
+    return [
+        f"Point {name} to {', '.join(floating or reached)} in DNS or at your load balancer; "
+        f"it now has {', '.join(addresses) or 'no address'}."
+        for name, addresses in wrong.items()
+    ]

@@ -1,0 +1,173 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""This machine's engine as a deployment's builder, through the docker CLI. Everything here raises ClientError."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import secrets
+import subprocess
+import tempfile
+from collections.abc import Callable, Collection, Iterator
+from functools import cached_property
+from typing import IO
+
+from ..api.client import SOCKET, ClientError
+from ..compose.builds import Build
+from ..deploy.desired import Json, Recipe
+from ..deploy.image.images import BUILD_ENVIRONMENT, build_command
+
+VARIABLE = "SWARM_LOCAL_ENGINE"
+"""A URL, or the name of a Docker context."""
+ENDPOINT_VARIABLES = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY")
+
+RunBuild = Callable[[str, list[str], IO[bytes], dict[str, str]], object]
+"""Runs the build of the named image: a command, with its standard input and its environment."""
+Present = Callable[[list[str]], int]
+"""How many of these layers the cluster has."""
+
+
+@contextlib.contextmanager
+def packed(subject: str, build: Build) -> Iterator[IO[bytes]]:
+    """The archive of a build's context, or of a folder."""
+    with tempfile.TemporaryFile() as archive:
+        try:
+            if build.context:
+                build.context.pack(archive)
+        except OSError as error:
+            raise ClientError(f"cannot pack the files of {subject}: {error}") from None
+        archive.seek(0)
+        yield archive
+
+
+def without_endpoint() -> dict[str, str]:
+    """The environment, without what points the docker CLI at an engine."""
+    return {name: value for name, value in os.environ.items() if name not in ENDPOINT_VARIABLES}
+
+
+def _docker(environment: dict[str, str], *arguments: str, output: IO[bytes] | None = None) -> str:
+    try:
+        done = subprocess.run(
+            ["docker", *arguments],
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output or subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            check=False,
+        )
+    except FileNotFoundError:
+        raise ClientError("this machine has no docker CLI; install it") from None
+    if done.returncode:
+        raise ClientError(done.stderr.decode(errors="replace").strip())
+    return (done.stdout or b"").decode(errors="replace").strip()
+
+
+class LocalEngine:
+    """It is looked for at its first use. `cluster`: the URLs of the managers, which are not this machine's engine."""
+
+    def __init__(self, cluster: Collection[str] = ()) -> None:
+        self._cluster = cluster
+
+    @cached_property
+    def environment(self) -> dict[str, str]:
+        """Points the docker CLI at the engine, which has answered."""
+        environment = self._find()
+        try:
+            _docker(environment, "version")
+        except ClientError as error:
+            raise ClientError(f"cannot use this machine's engine: {error}\nStart it, or set {VARIABLE}.") from None
+        return environment
+
+    def _find(self) -> dict[str, str]:
+        plain = without_endpoint()
+        if os.environ.get(VARIABLE) == "":
+            raise ClientError(f"{VARIABLE} is empty; name an engine in it, or unset it")
+        if named := os.environ.get(VARIABLE):
+            tls = {name: value for name, value in os.environ.items() if name.startswith("DOCKER_TLS")}
+            variable = "DOCKER_HOST" if "://" in named else "DOCKER_CONTEXT"
+            return {**plain, **(tls if named.startswith("tcp://") else {}), variable: named}
+        for environment in (dict(os.environ), plain):
+            url = _docker(environment, "context", "inspect", "--format={{.Endpoints.docker.Host}}")
+            if url not in self._cluster and not url.startswith("ssh://") and not url.endswith(SOCKET):
+                return environment
+        return {**plain, "DOCKER_CONTEXT": "default"}
+
+    def docker(self, *arguments: str, output: IO[bytes] | None = None) -> str:
+        """Run the docker CLI. Returns what it prints, unless that goes to `output`."""
+        return _docker(self.environment, *arguments, output=output)
+
+    def platform(self) -> str:
+        """Such as linux/arm64; "" if the engine does not answer. A plan needs no engine, and a build will say why."""
+        try:
+            return self.docker("version", "--format={{.Server.Os}}/{{.Server.Arch}}")
+        except ClientError:
+            return ""
+
+    def inspect(self, name: str) -> Json | None:
+        """The image of this name."""
+        environment = self.environment
+        try:
+            return dict(json.loads(_docker(environment, "image", "inspect", "--", name))[0])
+        except ClientError as error:
+            if "no such image" in str(error).lower():
+                return None
+            raise
+
+
+class LocalBuilder:
+    """Makes the uploads of a project's builds, which are by digest."""
+
+    def __init__(
+        self, engine: LocalEngine, recipes: dict[str, Recipe], builds: dict[str, Build], run: RunBuild, pull: bool
+    ) -> None:
+        self._engine, self._recipes, self._builds, self._run, self._pull = engine, recipes, builds, run, pull
+        self._ids = {digest: recipe["taken"]["id"] for digest, recipe in recipes.items() if "taken" in recipe}
+
+    @contextlib.contextmanager
+    def upload(self, digest: str, present: Present) -> Iterator[IO[bytes]]:
+        """A named temporary file. A folder needs no engine."""
+        # These are slow to load, and most deployments send nothing.
+        import tarfile
+
+        from .builder_archive import SavedImage, write_upload
+
+        recipe = self._recipes[digest]
+        subject = recipe["folder"] or recipe["tags"][0]
+        with tempfile.NamedTemporaryFile() as upload:
+            try:
+                if recipe["folder"]:
+                    present([])  # an older manager says so here
+                    with packed(subject, self._builds[digest]) as archive:
+                        write_upload(upload, b"", [archive])
+                else:
+                    with self._saved(self._image(digest)) as file, tarfile.open(fileobj=file, mode="r:") as saved:
+                        image = SavedImage(saved)
+                        image.write(upload, present(image.diff_ids))
+            except (OSError, tarfile.TarError) as error:
+                raise ClientError(f"cannot pack {subject}: {error}") from None
+            yield upload
+
+    @contextlib.contextmanager
+    def _saved(self, image: str) -> Iterator[IO[bytes]]:
+        with tempfile.TemporaryFile() as file:
+            self._engine.docker("save", image, output=file)
+            file.seek(0)
+            yield file
+
+    def _image(self, digest: str) -> str:
+        """Build an image after its bases, and return its id. It gets Compose's names, which another job on this engine
+        may take at any time. So a name of its own tells the id."""
+        if digest not in self._ids:
+            recipe, build, own = self._recipes[digest], self._builds[digest], f"swarm-local:{secrets.token_hex(8)}"
+            for base in recipe["bases"]:
+                self._image(base)
+            environment = {**self._engine.environment, **build.environment, **BUILD_ENVIRONMENT}
+            command = ["docker", *build_command(recipe, [own, *recipe["tags"]], self._pull)]
+            with packed(recipe["tags"][0], build) as archive:
+                self._run(recipe["tags"][0], command, archive, environment)
+            self._ids[digest] = self._engine.docker("image", "inspect", "--format={{.Id}}", own)
+            self._engine.docker("image", "rm", "--no-prune", own)
+        return self._ids[digest]

@@ -1,0 +1,69 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Writes an image as an upload: a line of JSON, and then the layers that the cluster lacks, each compressed with gzip.
+
+Layers are known by the digests of their uncompressed bytes. Those are the same in both image stores, unlike ids.
+"""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import json
+import shutil
+import tarfile
+import tempfile
+from collections.abc import Iterable
+from typing import IO
+
+from ..api.client import ClientError
+
+_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+
+
+def write_upload(target: IO[bytes], configuration: bytes, layers: Iterable[IO[bytes]]) -> None:
+    """Without a configuration, the one layer is all of the image, as with `docker import`. Raises OSError."""
+    sizes = []
+    with tempfile.TemporaryFile() as packed:
+        for layer in layers:
+            start, magic = packed.tell(), layer.read(4)
+            layer.seek(0)
+            if magic == _ZSTD:
+                raise OSError("a layer is compressed with zstd; use a base image whose layers have gzip")
+            if magic.startswith(_GZIP):
+                shutil.copyfileobj(layer, packed)
+            else:
+                with gzip.GzipFile("", "wb", 3, packed, mtime=0) as compressing:
+                    shutil.copyfileobj(layer, compressing, 1 << 20)
+            sizes.append(packed.tell() - start)
+        head = {"Configuration": base64.b64encode(configuration).decode(), "Sizes": sizes}
+        target.write(json.dumps(head).encode() + b"\n")
+        packed.seek(0)
+        shutil.copyfileobj(packed, target)
+    target.flush()
+
+
+class SavedImage:
+    """The output of `docker save` for one image. Raises ClientError."""
+
+    def __init__(self, archive: tarfile.TarFile) -> None:
+        self._archive = archive
+        try:
+            (entry,) = json.load(self._open("manifest.json"))
+            self._configuration = self._open(entry["Config"]).read()
+            self._layers = [self._open(name) for name in entry["Layers"] or ()]
+            self.diff_ids: list[str] = json.loads(self._configuration)["rootfs"].get("diff_ids") or []
+        except (KeyError, TypeError, ValueError, tarfile.TarError) as error:
+            raise ClientError(f"the output of docker save is not one complete image: {error}") from None
+
+    def _open(self, name: str) -> IO[bytes]:
+        if (file := self._archive.extractfile(name)) is None:
+            raise KeyError(name)
+        return file
+
+    def write(self, target: IO[bytes], present: int) -> None:
+        """Leave out this many of the lowest layers. Raises OSError."""
+        for layer in self._layers:
+            layer.seek(0)
+        write_upload(target, self._configuration, self._layers[present:])

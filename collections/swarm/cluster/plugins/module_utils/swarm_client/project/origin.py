@@ -1,0 +1,209 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Asks git who deploys which commit of which repository, for the history of a stack."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Iterable
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any
+
+from ..compose.build_context import Context
+from ..compose.builds import Build
+from ..compose.project import Project
+from ..deploy.rollout.lock import this_user
+from ..resources.repositories import remote_of
+
+Json = dict[str, Any]
+MOST_ANCESTORS = 1000
+MOST_RECORDED = 100  # ancestors in an entry of the history
+MOST_CLONES = 5  # in a chain of local remotes
+_PLACES = ("GIT_DIR", "GIT_WORK_TREE")
+_BATCH = 200  # paths in one command line
+_DIGITS = 12  # of a commit
+
+
+def origin_of(project: Project, builds: Iterable[Build]) -> Json:
+    """Call it after the translation, which reads the mounted files. The commit ends in -dirty if anything that is
+    deployed differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere.
+
+    `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty."""
+    folder = project.request.folder
+    has_files = any(isinstance(source, str) for source in project.request.sources)
+    origin = place_of(folder) if has_files else {}  # an inline definition has only the shell's folder
+    files = [_shown(path, folder) for path in (*project.compose_files, *project.env_files)]
+    if not origin.get("Ancestors"):
+        return {**origin, "User": this_user(), "Commit": "", "Files": files, "Uncommitted": []}
+    secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
+    settings = {*project.env_files, *secrets}
+    tree = _WorkTree(folder)
+    uncommitted = [path for path in project.request.opened if tree.has_changed(path)]
+    uncommitted += [path for path in project.request.opened if path not in settings and tree.lacks(path)]
+    for context in (build.context for build in builds if build.context):
+        recipe = context.recipe_file if isinstance(context, Context) else ""
+        if recipe and (tree.has_changed(recipe) or tree.lacks(recipe)):
+            uncommitted.append(recipe)
+        if tree.has_changed(context.folder) or tree.lacks(context.folder):
+            uncommitted.append(context.folder)
+        else:
+            uncommitted += tree.ignored_in(context.folder, context.paths)
+    is_dirty = uncommitted or tree.has_changed(folder)
+    return {
+        **origin,
+        **_relatives(folder, origin["Ancestors"]),
+        "User": this_user(),
+        "Commit": origin["Ancestors"][0] + ("-dirty" if is_dirty else ""),
+        "Files": files,
+        "Uncommitted": [_shown(path, folder) for path in dict.fromkeys(uncommitted)],
+    }
+
+
+def _shown(path: str, folder: str) -> str:
+    """A pipe keeps its name."""
+    return path if path.startswith(("/dev/fd/", "/dev/stdin")) else os.path.relpath(path, folder)
+
+
+def place_of(folder: str) -> Json:
+    """A folder's `Source` (resources/repositories.py), all its `Remotes`, and its last commits as `Ancestors`.
+    `GitError` says why git cannot read a repository that is there."""
+    if not _is_below(folder, ".git", "HEAD") and not all(map(os.environ.get, _PLACES)):  # git would find nothing
+        return {"Source": {"Remote": "", "Roots": [], "Path": ""}, "Remotes": [], "Ancestors": [], "GitError": ""}
+    ancestors = _commits(folder, "--date-order", "HEAD")
+    ancestors += [parent[:_DIGITS] for parent in _headers(folder, "parent") if parent[:_DIGITS] not in ancestors]
+    remotes, roots = _repository(folder, MOST_CLONES)
+    path = _git(folder, "rev-parse", "--show-prefix").rstrip("/")
+    source = {"Remote": next(iter(remotes), ""), "Roots": roots, "Path": path.encode(errors="replace").decode()}
+    place = {"Source": source, "Remotes": remotes, "Ancestors": ancestors}
+    return place if ancestors else {**place, "GitError": _why_unreadable(folder)}
+
+
+def _relatives(folder: str, ancestors: list[str]) -> Json:
+    """For deployment/ancestry.py: the commit's `Lineage`, its `Descendants`, and `Others` that are known to be none."""
+    branch = _git(folder, "symbolic-ref", "--short", "HEAD")
+    if not branch and os.environ.get("CI_COMMIT_SHA", "").startswith(ancestors[0]):  # GitLab checks out no branch
+        branch = os.environ.get("CI_COMMIT_BRANCH", "")
+    time = re.search(r"> (\d{1,12}) ", "".join(_headers(folder, "committer")))
+    lineage = {
+        "Ancestors": ancestors[1 : MOST_RECORDED + 1],
+        "Time": int(time[1]) if time else 0,
+        "Branch": branch.encode(errors="replace").decode(),
+    }
+    beyond = _commits(folder, "--all", "^HEAD")
+    descendants = _commits(folder, "--ancestry-path", "--all", "^HEAD") if beyond else []
+    others = [it for it in beyond if it not in descendants] if len(descendants) < MOST_ANCESTORS else []
+    if others and _git(folder, "rev-parse", "--is-shallow-repository") != "false":
+        others = []
+    return {"Lineage": lineage, "Descendants": descendants, "Others": others}
+
+
+def _commits(folder: str, *selection: str) -> list[str]:
+    listed = _git(folder, "rev-list", f"--max-count={MOST_ANCESTORS}", *selection, "--")
+    return [commit[:_DIGITS] for commit in listed.split()]
+
+
+def _headers(folder: str, name: str) -> list[str]:
+    """The values of a header of the raw commit. It names the parents also where a shallow clone lacks them."""
+    lines = _git(folder, "cat-file", "commit", "HEAD").partition("\n\n")[0].split("\n")
+    return [line.removeprefix(f"{name} ") for line in lines if line.startswith(f"{name} ")]
+
+
+def _is_below(folder: str, *names: str) -> bool:
+    """Whether this folder or one above it has one of these entries."""
+    real = Path(folder).resolve()
+    return any(os.path.lexists(it / name) for it in (real, *real.parents) for name in names)
+
+
+def _why_unreadable(folder: str) -> str:
+    if not _is_below(folder, ".git"):
+        return ""
+    try:
+        done = _run(folder, "rev-parse", "--git-dir")
+    except OSError as error:
+        return f"git cannot be run: {error.strerror}"
+    return f"git says: {' '.join(os.fsdecode(done.stderr).split())}" if done.returncode else ""
+
+
+def _repository(folder: str, clones: int) -> tuple[list[str], list[str]]:
+    """The remotes, origin first, and the roots. A clone of a local repository takes what it lacks from that one."""
+    roots = []
+    if _git(folder, "rev-parse", "--is-shallow-repository") == "false":
+        first = ("rev-list", "--max-parents=0", "--max-count=10")
+        found = _git(folder, *first, "HEAD", "--") or _git(folder, *first, "--branches")
+        roots = sorted(commit[:_DIGITS] for commit in found.split())
+    names = sorted(_git(folder, "remote").split(), key=lambda name: name != "origin")
+    urls = [url for name in names if (url := _git(folder, "remote", "get-url", "--", name))]
+    remotes = list(filter(None, map(remote_of, urls)))
+    if not urls or remote_of(urls[0]) or not clones:
+        return remotes, roots
+    top = _git(folder, "rev-parse", "--show-toplevel") or folder
+    its_remotes, its_roots = _repository(os.path.join(top, urls[0].removeprefix("file://")), clones - 1)
+    return [*its_remotes, *remotes], roots or its_roots
+
+
+class _WorkTree:
+    """How the files of a repository differ from its commit."""
+
+    def __init__(self, folder: str) -> None:
+        self._top = os.path.realpath(_git(folder, "rev-parse", "--show-toplevel") or folder)
+        options = ("-z", "--no-renames", "--untracked-files=normal", "--ignored=matching", "--ignore-submodules=none")
+        status = _git(folder, "--no-optional-locks", "status", "--porcelain", *options)
+        entries = [(it[:2], os.path.normpath(os.path.join(self._top, it[3:]))) for it in status.split("\0") if it]
+        self._changed = [path for code, path in entries if code != "!!"] + self._hidden_changes()
+        self._ignored = {path for code, path in entries if code == "!!"}
+
+    def _hidden_changes(self) -> list[str]:
+        """`git status` does not look at files with skip-worktree or assume-unchanged. A sparse checkout lacks some."""
+        hashes = {}
+        for line in filter(None, _git(self._top, "ls-files", "-z", "--stage", "-v").split("\0")):
+            facts, _tab, name = line.partition("\t")
+            tag, mode, blob, _stage = facts.split()
+            path = os.path.join(self._top, name)
+            if (tag == "S" or tag.islower()) and mode.startswith("100") and os.path.isfile(path):
+                hashes[path] = blob
+        paths = list(hashes)
+        batches = (paths[start : start + _BATCH] for start in range(0, len(paths), _BATCH))
+        present = [blob for batch in batches for blob in _git(self._top, "hash-object", "--", *batch).split()]
+        return [path for path, blob in zip_longest(paths, present) if blob != hashes[path]]
+
+    def has_changed(self, path: str) -> bool:
+        """Whether git shows a change of this file or in this folder."""
+        real = os.path.realpath(path)
+        return any(_is_inside(real, it) or _is_inside(it, real) for it in self._changed)
+
+    def lacks(self, path: str) -> bool:
+        """Whether a path is ignored, outside of the repository, or no file at all, as standard input is."""
+        real = os.path.realpath(path)
+        is_ignored = any(_is_inside(real, it) for it in self._ignored)
+        return is_ignored or not _is_inside(real, self._top) or not os.path.exists(real)
+
+    def ignored_in(self, folder: str, paths: Iterable[str]) -> list[str]:
+        """Those of these paths in a folder that git ignores."""
+        real = os.path.realpath(folder)
+        return [os.path.join(folder, path) for path in paths if os.path.join(real, path) in self._ignored]
+
+
+def _is_inside(path: str, folder: str) -> bool:
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def _git(folder: str, *arguments: str) -> str:
+    """The output; "" after a failure."""
+    try:
+        done = _run(folder, *arguments)
+    except OSError:
+        return ""
+    return "" if done.returncode else os.fsdecode(done.stdout).rstrip("\n")
+
+
+def _run(folder: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    """In a hook, GIT_DIR alone would make `folder` the top of the work tree, and its path may be relative."""
+    variables = {key: text for key, text in os.environ.items() if key not in (*_PLACES, "GIT_INDEX_FILE")}
+    if all(map(os.environ.get, _PLACES)):
+        variables.update({key: os.path.abspath(os.environ[key]) for key in _PLACES})
+    command = ["git", "-C", folder, *arguments]
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, env=variables, check=False)

@@ -1,0 +1,237 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Manages secrets and configs, whose content is immutable.
+
+The API cannot change content and never returns a secret's content. This has two consequences:
+
+* A label stores a slow, salted hash of a secret's content. An attacker who can list secrets needs as long to guess the
+  content as to crack a password. A secret without the label was created elsewhere, and its content counts as correct
+  unless `force` is set.
+* New content needs a new object. Without `versioned`, an unused object is replaced, and a change to a used one is
+  refused. With `versioned`, objects are named NAME_v1, NAME_v2, … and the newest holds the declared content. Services
+  switch to it one by one, and old versions are removed once they are unused.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import hmac
+import re
+import secrets
+from dataclasses import dataclass
+
+from ..api.client import ClientError, by_name
+from ..rules.values import texts
+from .patch import read
+from .routes import split_label
+
+CONTENT_LABEL = "swarm.cluster.content"
+ROUNDS = 100_000
+LARGEST = {"secret": 500 * 1024 - 1, "config": 1000 * 1024 - 1}
+BACKUP_PASSWORD = "swarm.backup.password"
+SECRET_LABELS = ("swarm.http.certificate", "swarm.http.basic_auth", BACKUP_PASSWORD, "swarm.backup.keys")
+"""The labels of a service that name secrets, separated by commas."""
+SAME, DIFFERENT, UNKNOWN = "same", "different", "unknown"
+
+
+def secret_labels(labels):
+    """The names of those labels that name secrets, also for further routes."""
+    return [name for name in labels if split_label(name)[1] in SECRET_LABELS]
+
+
+def fingerprint(data, salt=""):
+    """Return the value of the content label: a salt and a slow hash of `data`."""
+    salt = salt or secrets.token_hex(8)
+    digest = hashlib.pbkdf2_hmac("sha256", data, bytes.fromhex(salt), ROUNDS).hex()
+    return f"{salt}:{digest}"
+
+
+def compare(kind, found, data):
+    """Compare an API object's content with `data`. Returns SAME, DIFFERENT or UNKNOWN."""
+    if kind == "config":
+        return SAME if base64.b64decode(read(found, "Spec.Data") or "") == data else DIFFERENT
+    label = (read(found, "Spec.Labels") or {}).get(CONTENT_LABEL, "")
+    if not re.fullmatch(r"[0-9a-f]{16}:[0-9a-f]{64}", label):
+        return UNKNOWN
+    return SAME if hmac.compare_digest(fingerprint(data, label.partition(":")[0]), label) else DIFFERENT
+
+
+def own_labels(found):
+    """The user's labels, without the content label."""
+    return {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key != CONTENT_LABEL}
+
+
+def versions(name, objects):
+    """[(number, object)] of NAME_v1, NAME_v2, … in order."""
+    pattern = re.compile(re.escape(name) + r"_v([1-9][0-9]*)")
+    found = [(pattern.fullmatch(item["Spec"]["Name"]), item) for item in objects]
+    return sorted(((int(match.group(1)), item) for match, item in found if match), key=lambda pair: pair[0])
+
+
+def users_of(kind, item, services):
+    """Names of the services that mount the secret or config, or whose labels name the secret."""
+    word = kind.capitalize()
+    mounting = {
+        service["Spec"]["Name"]
+        for service in services
+        for entry in read(service, f"Spec.TaskTemplate.ContainerSpec.{word}s") or []
+        if entry.get(f"{word}ID") == item["ID"]
+    }
+    naming = {it["Spec"]["Name"] for it in services if kind == "secret" and item["Spec"]["Name"] in _named_by(it)}
+    return sorted(mounting | naming)
+
+
+def _named_by(service):
+    labels = read(service, "Spec.Labels") or {}
+    return [name.strip() for label in secret_labels(labels) for name in labels[label].split(",")]
+
+
+@dataclass(frozen=True)
+class Wanted:
+    """A declared secret or config: name, content, labels (None keeps them), and how to handle changed content."""
+
+    name: str
+    data: bytes
+    labels: dict | None = None
+    versioned: bool = False
+    force: bool = False
+    templating: str = ""
+
+
+def create_request(kind, name, wanted):
+    """The body that creates a secret or config under this name."""
+    labels = {**texts(wanted.labels or {}), **({CONTENT_LABEL: fingerprint(wanted.data)} if kind == "secret" else {})}
+    body = {"Name": name, "Labels": labels, "Data": base64.b64encode(wanted.data).decode()}
+    return {**body, "Templating": {"Name": wanted.templating}} if wanted.templating else body
+
+
+def relabelled(found, labels):
+    """An object's spec with these labels of the user."""
+    kept = {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key == CONTENT_LABEL}
+    return {**found["Spec"], "Labels": {**texts(labels), **kept}}
+
+
+def shown_content(kind, data):
+    """Format content for the diff: a config's text, or a placeholder for a secret."""
+    if kind == "secret":
+        return "(secret)"
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return f"({len(data)} bytes, SHA-256 {hashlib.sha256(data).hexdigest()[:16]}…)"
+
+
+def shown_stored(kind, found):
+    """Format an API object's content for the diff."""
+    if kind == "secret":
+        return "(another secret)"
+    return shown_content(kind, base64.b64decode(read(found, "Spec.Data") or ""))
+
+
+class Blobs:
+    """The secrets or configs of a cluster. `declaration` records the changes."""
+
+    def __init__(self, declaration, kind):
+        self.declaration = declaration
+        self.kind = kind
+        self.path = f"/{kind}s"
+
+    def listed(self):
+        """All objects of the kind."""
+        return self.declaration.ask(self.path, [])
+
+    def present(self, wanted):
+        """Create or update the object. Returns the name that services must use for this content."""
+        if not 1 <= len(wanted.data) <= LARGEST[self.kind]:
+            raise ClientError(
+                f"{self.kind} {wanted.name} has {len(wanted.data)} bytes, but must have 1 to {LARGEST[self.kind]}"
+            )
+        objects = self.declaration.ask(self.path, [], filters=by_name(wanted.name))
+        if wanted.versioned:
+            found = versions(wanted.name, objects)
+            number, newest = found[-1] if found else (0, None)
+            name, following = f"{wanted.name}_v{max(number, 1)}", f"{wanted.name}_v{number + 1}"
+        else:
+            newest = next((item for item in objects if item["Spec"]["Name"] == wanted.name), None)
+            name = following = wanted.name
+        if newest is None:
+            self._create(following, wanted, "created")
+            return following
+        state = compare(self.kind, newest, wanted.data)
+        if state == UNKNOWN and not wanted.force:
+            self.declaration.warnings.append(
+                f"secret {name} was left unchanged: this module did not create it and cannot compare its content. "
+                f"Set force: true to treat the content as changed."
+            )
+        if state == DIFFERENT or (state == UNKNOWN and wanted.force):
+            if not wanted.versioned:
+                self._remove_for_replacement(newest)
+            self._create(following, wanted, "created" if wanted.versioned else "replaced")
+            return following
+        self._relabel(newest, wanted.labels)
+        return name
+
+    def absent(self, name, versioned=False):
+        """Remove the object or, with `versioned`, all its versions."""
+        objects = self.listed()
+        if versioned:
+            gone = [item for _number, item in versions(name, objects)]
+        else:
+            gone = [item for item in objects if item["Spec"]["Name"] == name]
+        for item in gone:
+            self._remove(item)
+
+    def prune(self, name, keep):
+        """Remove unused versions, except the newest `keep` + 1."""
+        old = [item for _number, item in versions(name, self.listed())][: -(keep + 1)]
+        services = self.declaration.ask("/services", []) if old else []
+        for item in old:
+            if not users_of(self.kind, item, services):
+                self._remove(item)
+
+    def _create(self, name, wanted, verb):
+        labels = texts(wanted.labels or {})
+        shown = {f"{self.kind} {name}": {"labels": dict(labels), "content": shown_content(self.kind, wanted.data)}}
+        self.declaration.note(f"{verb} {self.kind} {name}", {}, shown)
+        if self.declaration.check:
+            return
+        self.declaration.client.post(f"{self.path}/create", create_request(self.kind, name, wanted))
+
+    def _remove_for_replacement(self, found):
+        name = found["Spec"]["Name"]
+        users = users_of(self.kind, found, self.declaration.ask("/services", []))
+        if users:
+            raise ClientError(
+                f"{self.kind} {name} has different content and is in use by {', '.join(users)}. The content of a "
+                f"{self.kind} cannot change. Set versioned: true and give the services the name that the "
+                f"module returns, or use another name."
+            )
+        self.declaration.before.update(
+            {f"{self.kind} {name}": {"labels": own_labels(found), "content": shown_stored(self.kind, found)}}
+        )
+        if not self.declaration.check:
+            self.declaration.client.delete(f"{self.path}/{found['ID']}")
+
+    def _relabel(self, found, labels):
+        before = own_labels(found)
+        if labels is None or texts(labels) == before:
+            return
+        name = found["Spec"]["Name"]
+        self.declaration.note(
+            f"set labels of {self.kind} {name}", {f"{self.kind} {name}": {"labels": before}},
+            {f"{self.kind} {name}": {"labels": texts(labels)}},
+        )  # fmt: skip
+        if self.declaration.check:
+            return
+        spec = relabelled(found, labels)
+        self.declaration.client.post(f"{self.path}/{found['ID']}/update", spec, version=found["Version"]["Index"])
+
+    def _remove(self, found):
+        name = found["Spec"]["Name"]
+        self.declaration.note(
+            f"removed {self.kind} {name}", {f"{self.kind} {name}": "present"}, {f"{self.kind} {name}": None}
+        )
+        if not self.declaration.check:
+            self.declaration.client.delete(f"{self.path}/{found['ID']}")

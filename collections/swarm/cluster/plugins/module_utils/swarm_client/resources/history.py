@@ -1,0 +1,98 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Reads and extends the history that the cluster keeps of a stack's deployments. Below feature level 4 it has none."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from ..api.client import Client, ClientError
+from . import volumes
+
+Json = dict[str, Any]
+PATH = "/swarm-agent/v1/deployments"
+LEVEL = 4
+_RECORDED = ("User", "Commit", "Restores", "Source", "Lineage")
+
+
+def read_history(client: Client, stack: str, level: int) -> list[Json]:
+    """Oldest first."""
+    return list(client.get(PATH, stack=stack)) if level >= LEVEL else []
+
+
+def services_in(client: Client, entry: Json) -> dict[str, Json]:
+    """The services of a kept deployment, by name."""
+    return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry['ID']}/services")}
+
+
+def forget(client: Client, stack: str) -> None:
+    """Delete the history, with the old secrets and configs in it."""
+    client.delete(PATH, stack=stack)
+
+
+def kept_image_ids(client: Client, stack: str) -> set[str]:
+    """The images that a rollback may need."""
+    entries = read_history(client, stack, volumes.level_of(client))
+    return {image.partition("@")[2] for entry in entries for image in entry["Images"]} - {""}
+
+
+class Recorder:
+    """Records one deployment. `origin` has the fields of its beginning. A fault only adds a warning."""
+
+    def __init__(self, client: Client, stack: str, origin: Json, warnings: list[str]) -> None:
+        self._client, self._stack, self._origin, self._warnings = client, stack, origin, warnings
+        self._entry: Json | None = None
+
+    def begin(self) -> None:
+        """Call it before each change. A run without changes is no deployment."""
+        if self._entry is None:
+            self._entry = {}
+            with self._lenient():
+                if volumes.level_of(self._client) >= LEVEL:
+                    known = {key: self._origin[key] for key in _RECORDED if self._origin.get(key)}
+                    self._entry = self._client.post(PATH, {**known, "Stack": self._stack})
+
+    def resume(self, entries: list[Json]) -> None:
+        """After a failure or an interruption, even a run without changes has news."""
+        if entries and not entries[-1]["Kept"]:
+            self.begin()
+
+    def note_backup(self, volume: str, job: str, before: str) -> None:
+        """Enter a backup that runs or has ended."""
+        try:
+            if self._entry:
+                self._client.post(
+                    f"{PATH}/{self._entry['ID']}/backups", {"Volume": volume, "Job": job, "Before": before}
+                )
+        except ClientError as error:
+            self._warnings.append(f"the history may lack the backup of {volume}, which can then expire: {error.reason}")
+
+    @contextlib.contextmanager
+    def ending(self, success: str) -> Iterator[None]:
+        """Record how the block ends."""
+        result = "interrupted"
+        try:
+            yield
+            result = success
+        except (ClientError, ValueError):
+            result = "failed"
+            raise
+        finally:
+            if self._entry:
+                with self._lenient():
+                    self._client.post(f"{PATH}/{self._entry['ID']}/end", {"Result": result})
+
+    @contextlib.contextmanager
+    def _lenient(self) -> Iterator[None]:
+        try:
+            yield
+        except ClientError as error:
+            self._warnings.append(f"the history lacks this deployment, so no rollback can restore it: {error.reason}")
+
+
+def success_of(waited: bool) -> str:
+    """The result of a deployment without an error."""
+    return "succeeded" if waited else "submitted"

@@ -1,0 +1,72 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What the managers know about routers and routes."""
+
+from __future__ import annotations
+
+import re
+import time
+from typing import Any
+
+from ..api.client import ApiError, Client
+from .patch import labels_of
+
+ROUTER_LABEL = "swarm.http.router"
+HOST_LABEL = "swarm.http.host"
+ELECTION = 3  # seconds after which a router that hears no holder has taken a floating address, and has reported it
+Json = dict[str, Any]
+
+
+def split_label(name: str) -> tuple[str, str]:
+    """The further route that a label belongs to, or "", and the label's name without that route."""
+    found = re.fullmatch(r"swarm\.http\.routes\.([^.]+)\.(.+)", name)
+    return (found[1], f"swarm.http.{found[2]}") if found else ("", name)
+
+
+def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
+    """The names and paths that a service's labels ask for."""
+    routes: dict[str, dict[str, str]] = {}
+    for name, text in labels.items():
+        route, label = split_label(name)
+        routes.setdefault(route, {HOST_LABEL: labels.get(HOST_LABEL, "")})[label] = text
+    return {
+        (name.strip().lower(), own.get("swarm.http.path", "").rstrip("/"))
+        for own in routes.values()
+        for name in f"{own[HOST_LABEL]},{own.get('swarm.http.redirect_from', '')}".split(",")
+        if name.strip()
+    }
+
+
+def route_list(client: Client) -> Json:
+    """The cluster's Routes and Routers. An agent of an earlier release has none."""
+    try:
+        return dict(client.get("/swarm-agent/v1/routes"))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return {"Routes": [], "Routers": []}
+
+
+def routers_of(client: Client, nodes: list[Json]) -> list[Json]:
+    """Summarize the routers. A cluster without any costs no request."""
+    if not any(labels_of(node).get(ROUTER_LABEL) == "true" for node in nodes):
+        return []
+    keys = {"id": "NodeID", "hostname": "Hostname", "state": "State", "version": "Version", "error": "Error"}
+    return [{key: router[name] for key, name in keys.items()} for router in route_list(client)["Routers"]]
+
+
+def router_problem(router: Json) -> str:
+    """Why a router does not serve the latest routes; "" if it does."""
+    reason = f": {router['error']}" if router["error"] else ""
+    return "" if router["state"] == "ready" else f"the router on {router['hostname']} is {router['state']}{reason}"
+
+
+def floating_problems(client: Client, addresses: list[str]) -> list[str]:
+    """Why these floating addresses do not have one holder each. A good answer must last for an election."""
+    for pause in (0, ELECTION) if addresses else ():
+        time.sleep(pause)
+        known = {one["Address"]: one["Problem"] for one in route_list(client).get("Floating", ())}
+        if found := list(filter(None, (known.get(one, f"no router reports {one}") for one in addresses))):
+            return found
+    return []

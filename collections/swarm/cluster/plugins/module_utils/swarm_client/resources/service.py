@@ -1,0 +1,297 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans a service spec from parameters, sends it and waits for convergence. Used by swarm_service and swarm_stack."""
+
+from __future__ import annotations
+
+import time
+
+from ..api.client import ApiError, ClientError, Unreachable, by_name
+from ..rules.values import SECOND
+from . import rollout, volumes
+from .patch import Option, plan, read, write
+from .registry_logins import LOGIN_LABEL, Logins, registry_of
+from .service_table import OPTIONS
+from .service_values import BLANKS, MODES, image_name, mode_of, mode_options, octal, set_of_objects, with_label_options
+
+IMAGE = "TaskTemplate.ContainerSpec.Image"
+PLATFORMS = "TaskTemplate.Placement.Platforms"
+RESOLVE = ("changed", "always", "never")
+REFERENCES = {"secrets": ("Secret", "/secrets", ""), "configs": ("Config", "/configs", "/")}
+
+
+def service_plan(name, params, current, whole=False):
+    """Plan the service's spec. `params` must contain ids (see `Services.resolved`). `current` is the current spec, or
+    None for a new service. Raises ClientError for an invalid change."""
+    spec, login = _without_login(current or {})
+    mode = params["mode"] or mode_of(spec)
+    if current is not None and mode != mode_of(spec):
+        raise ClientError(
+            f"service {name} is {mode_of(spec)} and cannot become {mode}: a service's mode cannot change. "
+            f"Remove it first (state: absent), which ends its tasks."
+        )
+    if current is None and not params["image"]:
+        raise ClientError(f"there is no service {name}; set image to create it")
+    if params["replicas"] is not None and MODES[mode][1] is None:
+        raise ClientError(f"replicas cannot be set: service {name} is {mode}")
+    # An omitted replica count stays unchanged, even with `whole`.
+    params = with_label_options(params, {} if whole else spec.get("Labels") or {})
+    # OPTIONS ignores digests, because `pin` adds them. A digest that the user declared must match.
+    exact = [Option("image", IMAGE)] if "@" in (params["image"] or "") else []
+    change = plan([*OPTIONS, *exact], params, spec, BLANKS, whole)
+    if "image" not in change.after and read(params, "placement.platforms") is None:
+        _keep_platforms(change, spec)
+    count = plan(mode_options(mode), params, change.wanted)
+    change.wanted = count.wanted
+    change.before.update(count.before)
+    change.after.update(count.after)
+    if login:
+        _set_login(change.wanted, login)
+    if current is None:
+        change.wanted["Name"] = name
+        change.wanted.setdefault("Mode", {MODES[mode][0]: {}})
+        change.before, change.after = {}, {"mode": mode, **change.after}
+    return change
+
+
+def _without_login(spec):
+    """Split off the label for the registry credentials, which is not one of the user's labels."""
+    labels = dict(spec.get("Labels") or {})
+    login = labels.pop(LOGIN_LABEL, "")
+    return ({**spec, "Labels": labels} if login else spec), login
+
+
+def _set_login(spec, login):
+    spec["Labels"] = {**(spec.get("Labels") or {}), LOGIN_LABEL: login}
+
+
+def platforms_of(answer):
+    """Return the platforms in a response of /distribution, as the docker CLI puts them into a spec."""
+    pairs = [(item.get("os") or "", item.get("architecture") or "") for item in answer.get("Platforms") or []]
+    # Nodes call 32-bit ARM armv6l or armv7l, so "arm" would match none. Attestations have the platform "unknown".
+    pairs = [
+        (system, "" if machine == "arm" else machine) for system, machine in pairs if system not in ("", "unknown")
+    ]
+    return [{"OS": system, "Architecture": machine} for system, machine in dict.fromkeys(pairs)]
+
+
+def _keep_platforms(change, spec):
+    """Keep the platforms of a pinned image. The docker CLI sets them when it pins the image."""
+    pinned = "@" in (read(spec, IMAGE) or "")
+    if pinned and change.after.pop("placement.platforms", None) is not None:
+        del change.before["placement.platforms"]
+        write(change.wanted, PLATFORMS, read(spec, PLATFORMS))
+
+
+def reference_to(entry, kind, object_id, prefix):
+    """Convert a service's secret or config to the API format. `kind` and `prefix` are those of REFERENCES."""
+    reference = {f"{kind}ID": object_id, f"{kind}Name": entry["name"]}
+    if entry.get("runtime"):
+        return {**reference, "Runtime": {}}
+    file = {"Name": entry["target"] or prefix + entry["name"], "UID": entry["uid"], "GID": entry["gid"]}
+    return {**reference, "File": {**file, "Mode": octal(entry["mode"])}}
+
+
+def force(change):
+    """Force the replacement of all tasks, even if nothing else changed."""
+    count = read(change.wanted, "TaskTemplate.ForceUpdate") or 0
+    write(change.wanted, "TaskTemplate.ForceUpdate", count + 1)
+    change.before["force_update"], change.after["force_update"] = count, count + 1
+
+
+class Services:
+    """Reads, writes and waits for services. In check mode (`check`), objects from earlier tasks may be missing."""
+
+    def __init__(self, client, check=False, params=None, warnings=None):
+        self.client = client
+        self.check = check
+        self.warnings = [] if warnings is None else warnings
+        self.logins = Logins(params or {}, self.warnings)
+        self._answers = {}
+
+    def find(self, name):
+        """Return the service with exactly this name, or None."""
+        try:
+            found = self.client.get("/services", filters=by_name(name))
+        except (Unreachable, ApiError) as error:
+            if self.check and error.no_cluster:
+                return None
+            raise
+        return next((service for service in found if service["Spec"]["Name"] == name), None)
+
+    def with_default_label(self, params, current):
+        """Add the label for managed volumes if the cluster's default would keep it, so that it is no difference."""
+        label, given = (read(current, "Labels") or {}).get(volumes.LABEL), params["labels"]
+        if label != volumes.MANAGED or given is None or volumes.LABEL in given:
+            return params
+        default = (read(self.client.get("/swarm"), "Spec.Labels") or {}).get(volumes.LABEL)
+        return {**params, "labels": {**given, volumes.LABEL: label}} if default == volumes.MANAGED else params
+
+    def client_for(self, image):
+        """Return a client that sends the credentials for the image's registry, if there are any."""
+        header = self.logins.header(image)
+        return self.client.with_login(header) if header else self.client
+
+    def look_up(self, image, otherwise):
+        """Ask what an image name means. If that fails, warn with the consequence `otherwise` and return {}."""
+        if image not in self._answers:  # so all services of a run get the same build
+            self._answers[image] = self._ask_registry(image, otherwise)
+        return self._answers[image]
+
+    def _ask_registry(self, image, otherwise):
+        try:
+            answer = self.client_for(image).get(f"/distribution/{image}/json")
+        except (ApiError, Unreachable) as error:
+            if not error.no_cluster:
+                hint = ""
+                if error.status in (401, 403) and not self.logins.header(image):
+                    hint = f" No credentials for {registry_of(image)} were given: set registry_auth or log in."
+                self.warnings.append(f"cannot resolve image {image}: {error.reason.rstrip('.')}. {otherwise}{hint}")
+            return {}
+        self.warnings.extend(answer.get("Warnings") or [])
+        return answer
+
+    def pin(self, change, current, declared, resolve, platforms=None):
+        """Pin the image to its current digest, as the docker CLI does, so that all hosts run the same build. `resolve`
+        is one of RESOLVE. `current` is the spec before the change, or None. A digest in `declared` is kept. The
+        service gets the image's platforms, unless the user chose `platforms`."""
+        image = read(change.wanted, IMAGE) or ""
+        name, _at, digest = image.partition("@")
+        name = image_name(name)
+        renamed = current is None or "image" in change.after
+        if resolve == "never" or not (renamed or resolve == "always") or ("@" in (declared or "") and not renamed):
+            return
+        if "@" in (declared or ""):
+            answer = self.look_up(declared, "Hosts may be unable to pull it.")
+        else:
+            otherwise = "The service keeps its present build." if digest else "Hosts may run different builds, or none."
+            answer = self.look_up(name, otherwise)
+            found = read(answer, "Descriptor.digest")
+            if found in (None, digest):
+                return
+            write(change.wanted, IMAGE, f"{name}@{found}")
+            if not renamed:
+                change.before["image"], change.after["image"] = image, f"{name}@{found}"
+        if platforms is None:
+            self._follow_platforms(change.wanted, read(current, IMAGE) or "", platforms_of(answer))
+
+    def _follow_platforms(self, spec, old_image, platforms):
+        """Give the spec the new image's platforms, unless its present ones are the user's choice."""
+        present = set_of_objects(read(spec, PLATFORMS))
+        if not platforms or present == set_of_objects(platforms):
+            return
+        if present and "@" not in old_image:
+            return
+        if present:
+            try:
+                offered = platforms_of(self.client_for(old_image).get(f"/distribution/{old_image}/json"))
+            except ApiError:
+                offered = []
+            if any(platform not in present for platform in set_of_objects(offered)):
+                return
+        write(spec, PLATFORMS, platforms)
+
+    def log_in(self, change):
+        """Plan an update if the service does not have the given credentials yet. It replaces no running task."""
+        header = self.logins.header(read(change.wanted, IMAGE) or "")
+        stored = (change.wanted.get("Labels") or {}).get(LOGIN_LABEL, "")
+        if header and (label := self.logins.label(header, stored)) != stored:
+            _set_login(change.wanted, label)
+            change.after["registry_auth"] = "(new credentials)"
+
+    def send(self, service, spec, shares_routes=False):
+        """Create the service, or update the one that was read. Records the server's warnings."""
+        client = self.client_for(read(spec, IMAGE) or "")
+        query = {"shareRoutes": "1"} if shares_routes else {}
+        if service is None:
+            answer = client.post("/services/create", spec, **query)
+        else:
+            version = service["Version"]["Index"]
+            answer = client.post(f"/services/{service['ID']}/update", spec, version=version, **query)
+        self.warnings.extend((answer or {}).get("Warnings") or [])
+
+    def resolved(self, name, params):
+        """Return the parameters with the names of networks, secrets and configs resolved to API references."""
+        params = dict(params)
+        if params["networks"] is not None:
+            params["networks"] = [dict(entry, name=self._network(entry["name"])) for entry in params["networks"]]
+        for option, (kind, path, prefix) in REFERENCES.items():
+            if params[option]:
+                params[option] = [self._reference(name, entry, kind, path, prefix) for entry in params[option]]
+        return params
+
+    def _network(self, name):
+        try:
+            return self.client.get(f"/networks/{name}", scope="swarm")["Id"]
+        except (ApiError, Unreachable) as error:
+            # In check mode, an earlier task might have created the network.
+            if self.check and (error.no_cluster or error.status == 404):
+                return name
+            raise
+
+    def _reference(self, service, entry, kind, path, prefix):
+        try:
+            listed = self.client.get(path, filters=by_name(entry["name"]))
+        except (ApiError, Unreachable) as error:
+            if not self.check or not error.no_cluster:
+                raise
+            listed = []
+        found = [item for item in listed if item["Spec"]["Name"] == entry["name"]]
+        if not found and not self.check:
+            raise ClientError(f"service {service}: there is no {kind.lower()} {entry['name']}; create it first")
+        return reference_to(entry, kind, found[0]["ID"] if found else "", prefix)
+
+    def remove(self, service, wait, timeout, skip_lost=False):
+        """Remove the service. With `wait`, wait until its tasks are gone. `skip_lost` only warns of those on hosts that
+        are down."""
+        self.client.delete(f"/services/{service['ID']}")
+        deadline = time.monotonic() + timeout
+        while wait:
+            left = [task for task in self.client.get("/tasks") if task.get("ServiceID") == service["ID"]]
+            nodes = self.client.get("/nodes") if left and skip_lost else []
+            lost = {it["ID"]: read(it, "Description.Hostname") for it in nodes if read(it, "Status.State") == "down"}
+            if all(task.get("NodeID") in lost for task in left):
+                for host in sorted({lost[task["NodeID"]] for task in left}):
+                    self.warnings.append(f"{service['Spec']['Name']} may still run on {host}, until that host returns")
+                return
+            if time.monotonic() > deadline:
+                states = ", ".join(f"{task['ID']} {task['Status']['State']}" for task in left)
+                raise ClientError(
+                    f"{service['Spec']['Name']} is removed, but its tasks still exist after {timeout} s: {states}"
+                )
+            time.sleep(0.2)
+
+    def observe(self, name):
+        """Return the service and its current verdict."""
+        service = self.find(name)
+        if service is None:
+            raise ClientError(f"service {name} was removed while this task waited for it")
+        counted = self.client.get("/services", filters={"id": {service["ID"]: True}}, status=True)
+        service["ServiceStatus"] = (counted[0].get("ServiceStatus") or {}) if counted else {}
+        tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}, "_up-to-date": {"true": True}})
+        return service, rollout.evaluate(service, tasks, self.client.get("/nodes"))
+
+    def wait(self, name, fresh, timeout, rolled_back=False):
+        """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
+        With `rolled_back`, wait for a completed rollback instead. Raises ClientError on failure or timeout."""
+        deadline = time.monotonic() + timeout
+        steady, marker = 0.0, None
+        while True:
+            service, verdict = self.observe(name)
+            state = read(service, "UpdateStatus.State") or ""
+            now = time.monotonic()
+            if rolled_back and state == "rollback_completed" and verdict.running == verdict.desired:
+                return verdict
+            if verdict.kind == rollout.FAILED and not (rolled_back and state == "rollback_completed"):
+                raise ClientError(verdict.text)
+            if not rolled_back:
+                if verdict.kind == rollout.DONE or (verdict.kind == rollout.STEADY and not fresh):
+                    return verdict
+                if verdict.kind != rollout.STEADY or verdict.marker != marker:
+                    steady, marker = now, verdict.marker
+                elif now - steady >= verdict.hold / SECOND:
+                    return verdict
+            if now > deadline:
+                raise ClientError(f"not converged after {timeout} s. {verdict.text}")
+            time.sleep(0.2)

@@ -1,0 +1,46 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The labels of a stack, and the parameters of its services. No I/O."""
+
+from __future__ import annotations
+
+from ..api.client import ClientError
+from .blobs import BACKUP_PASSWORD, secret_labels
+from .fields import defaults
+from .patch import read
+from .service_table import FIELDS
+
+NAMESPACE = "com.docker.stack.namespace"
+IMAGE_LABEL = "com.docker.stack.image"
+KINDS = ("secret", "config")
+PAUSED = ("paused", "rollback_paused")
+
+
+def full_params(service, given, names):
+    """Complete a compose service's parameters with defaults and the actual names of its secrets and configs. Raises
+    ClientError."""
+    params = dict(given)
+    for kind in ("secrets", "configs"):
+        params[kind] = [
+            {**{key: value for key, value in entry.items() if key != "key"}, "name": names[kind][entry["key"]]}
+            for entry in given.get(kind) or []
+        ]
+    labels = params["labels"] = dict(given.get("labels") or {})
+    for label in secret_labels(labels):
+        keys = [key.strip() for key in labels[label].split(",")]
+        labels[label] = ",".join(names["secrets"].get(key, key) for key in keys)
+    try:
+        return defaults(FIELDS, params)
+    except ValueError as error:
+        raise ClientError(f"service {service}: {error}") from None
+
+
+def password_warnings(name, current, wanted):
+    """Warn if a service's new spec names another backup password than its current one."""
+    old, new = ((read(spec, "Labels") or {}).get(BACKUP_PASSWORD) for spec in (current, wanted))
+    warning = (
+        f"service {name} gets another backup password, which opens its existing backups only after "
+        f"`restic key add`. Keep the old password. `swarm status` shows a problem if the new one does not open them."
+    )
+    return [warning] if old and new and old != new else []

@@ -1,0 +1,142 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Reads and changes the variables that the cluster keeps for a stack. `swarm env` and swarm_env share this."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from ..api.client import ApiError, Client, ClientError
+
+PATH = "/swarm-agent/v1/variables"
+_SHORTEST = 6  # characters; many variables share a value such as "false" by chance
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Stored:
+    """`files` are the env files that it was imported from, relative to the project's folder."""
+
+    value: str = field(repr=False)
+    files: Sequence[str] = ()
+
+
+Variables = Mapping[str, Stored]
+
+
+def _listed(client: Client, path: str) -> list[Json]:
+    try:
+        return list(client.get(path))
+    except ApiError as error:
+        if error.status != 404:  # agents before 0.7 keep none
+            raise
+        return []
+
+
+def list_variables(client: Client, stack: str = "") -> list[Json]:
+    """The variables of a stack, or of all stacks, without their values."""
+    return _listed(client, f"{PATH}/{stack}" if stack else PATH)
+
+
+def read_variables(client: Client, stack: str) -> dict[str, Stored]:
+    """A stack's variables by name."""
+    return {it["Name"]: Stored(it["Data"], it["Files"]) for it in _listed(client, f"{PATH}/{stack}/values")}
+
+
+class VariablesChanged(ClientError):
+    """A deployment's files were read with other variables than the cluster has now."""
+
+
+def digest_of(variables: Variables) -> str:
+    """It changes with each name, value and file."""
+    entries = sorted((name, it.value, list(it.files)) for name, it in variables.items())
+    return hashlib.sha256(json.dumps(entries).encode()).hexdigest()
+
+
+@dataclass(frozen=True)
+class Changes:
+    """`emptied` and `contested` are the changes that need the user's word."""
+
+    written: dict[str, Stored] = field(default_factory=dict)
+    added: Sequence[str] = ()
+    removed: Sequence[str] = ()
+    emptied: Sequence[str] = ()
+    contested: Sequence[str] = ()  # another file has given them another value
+    warnings: Sequence[str] = ()
+
+    def require_consent(self, allow_empty: bool, force: bool) -> None:
+        """Raises ClientError."""
+        refusals = []
+        if self.emptied and not allow_empty:
+            refusals.append(
+                f"{', '.join(self.emptied)} would become empty. If you mean that, use --allow-empty (allow_empty in "
+                f"Ansible)."
+            )
+        if self.contested and not force:
+            refusals.append(
+                f"another file has given {', '.join(self.contested)} another value, and a stack has one value for each "
+                f"name. Rename it in one file, or replace the value with --force (force in Ansible)."
+            )
+        if refusals:
+            raise ClientError("\n".join([*refusals, "nothing was changed"]))
+
+
+def plan_changes(present: Variables, wanted: Variables, removed: Iterable[str] = ()) -> Changes:
+    """A variable keeps the files that it has. No I/O."""
+    written, emptied, contested = {}, [], []
+    for name, new in sorted(wanted.items()):
+        old = present.get(name)
+        if old is None:
+            written[name] = new
+            continue
+        files = sorted({*old.files, *new.files})
+        if (new.value, files) != (old.value, sorted(old.files)):
+            written[name] = Stored(new.value, files)
+        if old.value.strip() and not new.value.strip():
+            emptied.append(name)
+        if new.value != old.value and new.files and set(old.files) - set(new.files):
+            contested.append(name)
+    added = [name for name in written if name not in present]
+    gone = sorted(present.keys() & set(removed))
+    future = {name: it for name, it in {**present, **written}.items() if name not in gone}
+    return Changes(written, added, gone, emptied, contested, list(_left_behind(present, future)))
+
+
+def _left_behind(present: Variables, future: Variables) -> Iterator[str]:
+    """A stored value follows no other, so a URL keeps the old password."""
+    for name, old in present.items():
+        if len(old.value) < _SHORTEST or future.get(name, old).value == old.value:
+            continue
+        if others := sorted(other for other, it in future.items() if other != name and old.value in it.value):
+            yield f"the former value of {name} is still in {', '.join(others)}; set each one that must follow it"
+
+
+def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_run: bool = False) -> None:
+    """Make all changes or none. With `dry_run`, the cluster only checks them. Raises ClientError."""
+    if not changes.written and not changes.removed:
+        return
+    for name, variable in changes.written.items():
+        if any("\ud800" <= letter <= "\udfff" for letter in name + variable.value):  # how Python keeps such bytes
+            raise ClientError(f"the value of {name} is not UTF-8; encode it with base64, or use a secret's file")
+    values = {name: {"Data": it.value, "Files": list(it.files)} for name, it in changes.written.items()}
+    try:
+        client.post(f"{PATH}/{stack}", {"Set": values, "Remove": changes.removed, "User": user, "DryRun": dry_run})
+    except ApiError as error:
+        too_old = "stored variables need release 0.7 on all hosts; run `swarm upgrade`"
+        raise ClientError(too_old if error.status == 404 else error.reason) from None
+
+
+def encoded(value: Json) -> str:
+    """Make one text of it, for a module's no_log option. Ansible then masks that text, and not each of its words."""
+    return base64.b64encode(json.dumps(value).encode()).decode()
+
+
+def decoded(text: str) -> Json:
+    """The reverse of `encoded`."""
+    return dict(json.loads(base64.b64decode(text)))

@@ -1,0 +1,144 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What the managers know about volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from ..api.client import ApiError, Client
+from ..api.polling import TimedOut, until
+
+LABEL = "swarm.volumes"
+"""On a service, it makes volumes managed. On the cluster, it sets the default. On a node, it permits the removal."""
+MANAGED, SHARED, LOCAL, ABANDON = "managed", "shared", "local", "abandon"
+PATH = "/swarm-agent/v1/volumes"
+LEVEL = 3
+PASSING = ("searching", "arriving", "moving")
+"""States that end without a user's help."""
+Json = dict[str, Any]
+
+
+def _listed(client: Client, path: str, **query: str) -> list[Json]:
+    try:
+        return list(client.get(path, **query))
+    except ApiError as error:
+        if error.status != 404:  # an agent of an earlier release has no volumes
+            raise
+        return []
+
+
+def level_of(client: Client) -> int:
+    """The cluster's feature level; 0 if its agents know of none."""
+    try:
+        return int(client.get("/swarm-agent/v1/level")["Cluster"])
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return 0
+
+
+def managed_volumes(client: Client) -> list[Json]:
+    """All managed volumes, as the API returns them."""
+    return _listed(client, PATH)
+
+
+def owned_by(client: Client, node_id: str) -> list[Json]:
+    """The volumes whose data are on this node."""
+    return [volume for volume in managed_volumes(client) if volume["NodeID"] == node_id]
+
+
+def left_behind(client: Client, node_id: str) -> list[str]:
+    """One warning for each volume that is not managed and that a drain of the node would leave behind."""
+    return [entry["Text"] for entry in _listed(client, "/swarm-agent/v1/volume-warnings", node=node_id)]
+
+
+def is_leaving(volume: Json) -> bool:
+    """Whether a volume of a drained node moves, or is about to. One that no service uses stays."""
+    return bool(volume.get("Move") or (volume["Services"] and not volume.get("Problem")))
+
+
+def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple[list[str], list[str]]:
+    """Wait until these volumes are in place and their tasks run. Returns the reasons of the tasks that have failed or
+    are late, and those of the tasks that wait for a user."""
+
+    def ask() -> tuple[bool, list[Json]]:
+        found = [wait for it in managed_volumes(client) if it["Name"] in names for wait in _waits(client, it)]
+        return all(wait["Outlook"] != "starting" for wait in found), found
+
+    try:
+        waits = until(ask, timeout) if names else []
+    except TimedOut as error:
+        waits = error.last
+    is_blocked = {wait["Reason"]: wait["Outlook"] == "blocked" for wait in waits}
+    return [text for text in is_blocked if not is_blocked[text]], [text for text in is_blocked if is_blocked[text]]
+
+
+def _waits(client: Client, volume: Json) -> list[Json]:
+    """An agent of an earlier release names no tasks."""
+    if volume["State"] in PASSING and not volume.get("Problem"):
+        return [{"Outlook": "starting", "Reason": volume_status(volume)}]
+    try:
+        return list(client.get(f"{PATH}/{volume['Name']}/backups").get("Waits", ()))
+    except ApiError as error:
+        if error.status != 404:  # removed meanwhile
+            raise
+        return []
+
+
+def summary(client: Client, volume: Json) -> Json:
+    """A volume in the format that modules return."""
+    try:
+        health = client.get(f"{PATH}/{volume['Name']}/backups")["Health"]
+    except ApiError as error:
+        if error.status != 404:  # removed meanwhile
+            raise
+        health = {"State": "none"}
+    move, last = volume.get("Move"), health.get("Last") or {}
+    proof, offsite = volume.get("Proof") or {}, volume.get("Offsite") or {}
+    return {
+        "name": volume["Name"],
+        "id": volume["ID"],
+        "state": volume["State"],
+        "problem": volume.get("Problem", ""),
+        "node": volume["Hostname"],
+        "node_id": volume["NodeID"],
+        "size": volume["Size"],
+        "services": volume["Services"],
+        "move": {key.lower(): move[key] for key in ("Source", "Target", "Phase", "Copied", "Size")} if move else {},
+        "move_warning": volume.get("MoveWarning", ""),
+        "copies": [
+            {"node": it["Hostname"], "id": it.get("ID", ""), "size": it["Size"], "changed_at": it.get("ChangedAt", "")}
+            for it in volume["Copies"]
+        ],
+        "backup": {
+            "state": health["State"],
+            "time": last.get("Time", ""),
+            "problem": health.get("Problem", ""),
+            "warning": health.get("Warning", ""),
+        },
+        "proof": {
+            "state": proof.get("State", "none"),
+            "time": proof.get("ProvenAt", ""),
+            "backup": proof.get("Backup", ""),
+            "verdict": proof.get("Verdict", ""),
+            "restore_seconds": proof.get("RestoreSeconds", 0.0),
+            "problem": proof.get("Problem", ""),
+        },
+        "offsite": {
+            "state": offsite.get("State", "uncovered"),
+            "time": offsite.get("LastBackup", ""),
+            "problem": offsite.get("Problem", ""),
+        },
+    }
+
+
+def volume_status(volume: Json) -> str:
+    """A volume's state for messages, with the progress of its move or its problem."""
+    if move := volume.get("Move"):
+        progress = f"{move['Phase']}, {move['Copied'] >> 20} of {move['Size'] >> 20} MiB"
+        return f"volume {volume['Name']} is moving to {move['Target']} ({progress})"
+    problem = volume.get("Problem") or ("" if volume["Services"] else "no service uses it")
+    return f"volume {volume['Name']} is {volume['State']}" + (f": {problem}" if problem else "")

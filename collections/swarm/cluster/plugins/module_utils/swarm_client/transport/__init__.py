@@ -1,0 +1,1 @@
+"""Finds a cluster's managers, and connects to one through ssh, TLS or a unix socket."""

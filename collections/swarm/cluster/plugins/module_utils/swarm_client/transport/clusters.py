@@ -1,0 +1,103 @@
+"""The clusters that this machine remembers. Every verb reads them, so this file loads neither YAML nor Ansible.
+
+    ~/.config/swarm/current                        the name of the current cluster
+    ~/.config/swarm/clusters/NAME/inventory.yml    an Ansible inventory, which users may edit
+    ~/.config/swarm/clusters/NAME/managers         the managers' addresses, which the host verbs copy from it
+
+A folder without `managers` belongs to a `swarm init` that has not finished.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from ..api.client import ClientError
+
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+
+
+@dataclass(frozen=True)
+class Cluster:
+    """A remembered cluster. Each manager is `ssh://[USER@]HOST[:PORT]`."""
+
+    name: str
+    inventory: Path
+    managers: tuple[str, ...]
+
+
+def home() -> Path:
+    """Return the folder of the command's configuration."""
+    return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config").absolute() / "swarm"
+
+
+def load(name: str) -> Cluster:
+    """Return what is stored under a name. It has no managers if the cluster is new or unfinished."""
+    if not _NAME.fullmatch(name):
+        raise ClientError(f"{name!r} cannot name a cluster: use up to 63 letters, digits, dots, dashes and underscores")
+    folder = home() / "clusters" / name
+    return Cluster(name, folder / "inventory.yml", tuple(_read(folder / "managers").split()))
+
+
+def names() -> list[str]:
+    """Return the names of all clusters, also of unfinished ones."""
+    found = (folder.name for folder in home().glob("clusters/*") if os.path.lexists(folder / "inventory.yml"))
+    return sorted(filter(_NAME.fullmatch, found))
+
+
+def current() -> str:
+    """Return the name of the current cluster, or ""."""
+    return _read(home() / "current").strip()
+
+
+def find(name: str | None) -> Cluster | None:
+    """Return the named cluster. Without a name, return the current one if there is one. Raises ClientError."""
+    name = name or current()
+    if not name:
+        return None
+    cluster = load(name)
+    if cluster.managers:
+        return cluster
+    if cluster.inventory.exists():
+        raise ClientError(f"the cluster {name} is not set up yet; finish it with `swarm init --cluster {name}`")
+    raise ClientError(f"there is no cluster {name}; `swarm cluster ls` lists them, and `swarm init` creates one")
+
+
+def remember(cluster: Cluster, managers: Iterable[str]) -> None:
+    """Store the addresses of a cluster's managers."""
+    write(cluster.inventory.with_name("managers"), "".join(f"{manager}\n" for manager in managers))
+
+
+def use(name: str) -> None:
+    """Make a cluster the current one. With "", none is."""
+    write(home() / "current", f"{name}\n")
+
+
+def write(path: Path, text: str) -> None:
+    """Replace a file in one step. It keeps its mode, and a symbolic link keeps leading to it."""
+    try:
+        path = path.resolve()
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=path.parent, prefix=".", delete=False) as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+        if path.exists():
+            shutil.copymode(path, file.name)
+        os.replace(file.name, path)
+    except OSError as error:
+        raise ClientError(f"cannot write {path}: {error.strerror}") from None
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8", errors="replace")
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
+    except OSError as error:
+        raise ClientError(f"cannot read {path}: {error.strerror}") from None

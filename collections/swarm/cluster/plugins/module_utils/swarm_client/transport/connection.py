@@ -1,0 +1,71 @@
+"""HTTP connections that last. Each new one costs a round trip to the manager, or even a process there."""
+
+from __future__ import annotations
+
+import http.client
+import queue
+import select
+import ssl
+from collections.abc import Callable
+from urllib.parse import urlsplit
+
+from ..api.client import Client, ClientError
+from .endpoint import Endpoint
+
+TIMEOUT = 120  # seconds for one request
+
+
+def over_tcp(endpoint: Endpoint) -> http.client.HTTPConnection:
+    """A connection to a tcp:// address. Raises ClientError."""
+    parts = urlsplit(endpoint.url)
+    if parts.scheme != "tcp" or not parts.hostname:
+        raise ClientError(f"{endpoint.url} is not ssh://[USER@]HOST, unix:///PATH or tcp://HOST:PORT")
+    if not endpoint.certificates:
+        return http.client.HTTPConnection(parts.hostname, parts.port or 2375, timeout=TIMEOUT)
+    try:
+        context = ssl.create_default_context(cafile=endpoint.file("ca.pem"))
+        if certificate := endpoint.file("cert.pem"):
+            context.load_cert_chain(certificate, endpoint.file("key.pem"))
+    except OSError as error:
+        raise ClientError(f"cannot use the certificates in {endpoint.certificates}: {error}") from None
+    if not endpoint.verify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return http.client.HTTPSConnection(parts.hostname, parts.port or 2376, timeout=TIMEOUT, context=context)
+
+
+class Connection(Client):
+    """A client that keeps its connections. `shown` names the other side in errors."""
+
+    def __init__(self, connect: Callable[[], http.client.HTTPConnection], shown: str) -> None:
+        super().__init__(shown, TIMEOUT)
+        self._connect = connect
+        self._idle: queue.SimpleQueue[http.client.HTTPConnection] = queue.SimpleQueue()
+
+    def exchange(self, method: str, target: str, payload: str | None, headers: dict[str, str]) -> tuple[int, bytes]:
+        """Send one request."""
+        connection = self._take()
+        try:
+            connection.request(method, target, payload, headers)
+            response = connection.getresponse()
+            answer = response.status, response.read()
+        except BaseException:
+            connection.close()
+            raise
+        self._idle.put(connection)
+        return answer
+
+    def _take(self) -> http.client.HTTPConnection:
+        """The other side may have closed an idle connection, as it does during a long build."""
+        while True:
+            try:
+                connection = self._idle.get_nowait()
+            except queue.Empty:
+                return self._connect()
+            if connection.sock is not None and not select.select([connection.sock], [], [], 0)[0]:
+                return connection
+            connection.close()
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        while not self._idle.empty():
+            self._idle.get().close()

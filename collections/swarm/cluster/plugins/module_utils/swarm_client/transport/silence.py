@@ -1,0 +1,67 @@
+"""Finds the managers whose ssh port is dead, all at once. ssh itself would wait for each of them in turn.
+
+It only opens TCP connections, so it asks no questions and causes no failed logins.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import subprocess
+import threading
+from collections.abc import Sequence
+
+from ..api.client import ClientError
+from .endpoint import Endpoint
+from .tunnel import login_of
+
+DELAY = 1.0  # seconds; a working first manager has answered by then, and nothing is tried
+PATIENCE = 3.0  # seconds for a connection
+
+
+class Silence:
+    """Tries the endpoints in the background, from DELAY or the first question on. Call `close`."""
+
+    def __init__(self, endpoints: Sequence[Endpoint]) -> None:
+        self._begin, self._is_closed = threading.Event(), False
+        self._reasons: dict[Endpoint, str] = {}
+        self._threads = {it: threading.Thread(target=self._try, args=(it,), daemon=True) for it in endpoints}
+        for thread in self._threads.values():
+            thread.start()
+
+    def of(self, endpoint: Endpoint) -> str:
+        """Why nothing answers there; "" if something does, or if only ssh can tell."""
+        if thread := self._threads.get(endpoint):
+            self._begin.set()
+            thread.join(2 * PATIENCE)
+        return self._reasons.get(endpoint, "")
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._begin.set()
+
+    def _try(self, endpoint: Endpoint) -> None:
+        self._begin.wait(DELAY)
+        address = None if self._is_closed else address_of(endpoint)
+        if address is None:
+            return
+        try:
+            socket.create_connection(address, PATIENCE).close()
+        except TimeoutError:
+            self._reasons[endpoint] = f"no answer within {PATIENCE:.0f} s"
+        except OSError as error:  # after any other error, ssh fails at once and says why
+            if error.errno == errno.EHOSTUNREACH:
+                self._reasons[endpoint] = os.strerror(errno.EHOSTUNREACH)
+
+
+def address_of(endpoint: Endpoint) -> tuple[str, int] | None:
+    """Where ssh would connect to; None if it goes through a proxy."""
+    try:
+        command = ["ssh", "-G", *login_of(endpoint.url)]
+        told = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout
+        settings = dict(line.partition(" ")[::2] for line in told.splitlines())
+        is_direct = all(settings.get(name, "none") == "none" for name in ("proxycommand", "proxyjump"))
+        return (settings["hostname"], int(settings["port"])) if is_direct else None
+    except (ClientError, OSError, KeyError, ValueError):
+        return None

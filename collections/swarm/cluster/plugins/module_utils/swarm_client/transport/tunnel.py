@@ -1,0 +1,250 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""A local unix socket that leads to a socket on another host, over one ssh login. `swarm` and the inventory use it.
+
+OpenSSH forwards the socket if it can. Otherwise each connection runs `docker system dial-stdio` in a session of the
+same login. That is slower. It is for servers that forbid forwarding, for users who need sudo, and for a login that the
+user already shares by ControlMaster. An access key has no forwarding either: each of its sessions leads to the agent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import shlex
+import shutil
+import socket
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import IO
+from urllib.parse import urlsplit
+
+from ..api.client import ApiError, Client, ClientError
+from ..rules.hosts import NO_PYTHON
+
+_LONGEST_FOLDER = 55  # a socket's path has 104 bytes on macOS, and ssh appends 17 to its control socket's
+_DEAF = ["sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh"]
+"""ssh must be in the foreground to ask questions. It must also outlast Ctrl-C, because the caller then cleans up."""
+_COMMON = ["-T", "-oRemoteCommand=none", "-oServerAliveInterval=5", "-oServerAliveCountMax=6"]
+_SESSION = ["-oControlMaster=no", "-oClearAllForwardings=yes"]
+_SESSIONS = 8
+"""Connections in one login of a key. sshd allows ten sessions; one keeps the login open, and one may be ending."""
+_MASTER = ["-oControlMaster=yes", "-oControlPersist=no", "-oClearAllForwardings=no", "-oExitOnForwardFailure=no"]
+
+
+def private_folder() -> tempfile.TemporaryDirectory[str]:
+    """A folder for sockets that only this user can enter. Its path is short, and means nothing special to ssh."""
+    usual = tempfile.gettempdir()
+    fits = len(os.fsencode(usual)) <= _LONGEST_FOLDER and set(usual).isdisjoint(":%$ ")
+    return tempfile.TemporaryDirectory(prefix="swarm", dir=usual if fits else "/tmp", ignore_cleanup_errors=True)
+
+
+def login_of(url: str) -> list[str]:
+    """ssh's last arguments before the command. Raises ClientError."""
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(url)
+        if parts.scheme == "ssh" and parts.hostname and not parts.password:
+            user, port = ["-l", parts.username] if parts.username else [], ["-p", str(parts.port)] if parts.port else []
+            written = parts.netloc.rpartition("@")[2].lstrip("[")[: len(parts.hostname)]  # an alias keeps its case
+            return [*user, *port, "--", written]
+    raise ClientError(f"{url!r} is not ssh://[USER@]HOST[:PORT]")
+
+
+class Relay:
+    """Listens on `path`, and runs `command` with each connection as its input and output. `another` gives a further
+    command whenever each one runs _SESSIONS times."""
+
+    def __init__(
+        self,
+        path: str,
+        command: Sequence[str],
+        errors: IO[bytes] | None = None,
+        another: Callable[[], Sequence[str]] | None = None,
+    ) -> None:
+        self.command, self._path, self._errors, self._another = command, path, errors, another
+        self._further: list[Sequence[str]] = []
+        self._running: list[subprocess.Popen[bytes]] = []
+        self._is_open = True
+        self._listener = socket.create_server(path, family=socket.AF_UNIX)
+        self._thread = threading.Thread(target=self._serve, daemon=True)
+        self._thread.start()
+
+    def _serve(self) -> None:
+        while self._is_open:
+            with contextlib.suppress(OSError), self._listener.accept()[0] as connection:
+                self._running = [process for process in self._running if process.poll() is None]
+                if self._is_open:
+                    both, command = connection.fileno(), self._free_command()
+                    # It asks no questions, so it can leave the terminal and its Ctrl-C.
+                    process = subprocess.Popen(
+                        command, stdin=both, stdout=both, stderr=self._errors, start_new_session=True
+                    )
+                    self._running.append(process)
+
+    def _free_command(self) -> Sequence[str]:
+        if self._another is None:
+            return self.command
+        running = [process.args for process in self._running]
+        for command in (self.command, *self._further):
+            if running.count(command) < _SESSIONS:
+                return command
+        self._further.append(self._another())
+        return self._further[-1]
+
+    def close(self) -> None:
+        """End all connections."""
+        self._is_open = False
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as waker:  # closing does not end an accept
+            waker.connect(self._path)
+            self._thread.join()
+        self._listener.close()
+        for process in self._running:
+            process.kill()
+            process.wait()
+
+
+class Tunnel:
+    """`path` leads to the socket `remote` while `opened` lasts. With `sudo`, it tries sudo if permission is denied."""
+
+    def __init__(self, url: str, remote: str, options: Sequence[str] = (), sudo: bool = True) -> None:
+        self._login, self._remote, self._sudo = login_of(url), remote, sudo
+        if not shutil.which("ssh"):
+            raise ClientError("an ssh:// address needs the program ssh; install it")
+        self._ssh = ["ssh", *options, *_COMMON]
+        self._master: subprocess.Popen[bytes] | None = None
+        self.path = ""
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the login has ended."""
+        return self._master is not None and self._master.poll() is not None
+
+    @contextlib.contextmanager
+    def opened(self, timeout: float) -> Iterator[Tunnel]:
+        """Log in, and see that the socket answers within `timeout` seconds. Raises ClientError with ssh's words."""
+        with contextlib.ExitStack() as stack:
+            folder, errors = stack.enter_context(private_folder()), stack.enter_context(tempfile.TemporaryFile("a+b"))
+            control = [] if self._is_shared() else ["-S", f"{folder}/c"]
+            if control:
+                self.path = f"{folder}/f"
+                self._master = stack.enter_context(
+                    self._logged_in(control[1], errors, "-L", f"{self.path}:{self._remote}")
+                )
+            if not control or not self._answers(timeout):
+                self.path = f"{folder}/r"
+                session = [*self._ssh, *control, *_SESSION, *self._login]
+                dial = shlex.join(["docker", f"--host=unix://{self._remote}", "system", "dial-stdio"])
+                relay = stack.enter_context(contextlib.closing(Relay(self.path, [*session, dial], errors)))
+                _forget(errors)
+                if not (works := self._answers(timeout)) and self._sudo and "permission denied" in _said(errors):
+                    relay.command = [*session, f"sudo -n {dial}"]
+                    works = self._answers(timeout)
+                if not works:
+                    raise ClientError(_lost_python(session) or self._explained(_said(errors)))
+            yield self
+
+    def _is_shared(self) -> bool:
+        check = [*self._ssh, "-O", "check", *self._login]
+        return not subprocess.run(check, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode
+
+    @contextlib.contextmanager
+    def _logged_in(self, control: str, errors: IO[bytes], *options: str) -> Iterator[subprocess.Popen[bytes]]:
+        """`cat` ends with its input. So the login ends with this process, even if that is killed."""
+        command = [*_DEAF, *self._ssh, *_MASTER, "-S", control, *options, *self._login, "cat"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=errors) as master:
+            due, shown = time.monotonic() + 1, 0
+            try:
+                while not os.path.exists(control):  # ssh creates it after the forwarded one
+                    if master.poll() is not None:
+                        raise ClientError(_said(errors) or f"ssh ended with code {master.returncode}")
+                    if time.monotonic() > due:  # it may wait for a touch of the key, or for a visit to a URL
+                        due, shown = due + 1, shown + os.write(2, os.pread(errors.fileno(), 4096, shown))
+                    time.sleep(0.005)
+                yield master
+            finally:
+                master.kill()
+
+    def _answers(self, timeout: float) -> bool:
+        try:
+            Client(self.path, timeout).call("GET", "/_ping")
+        except ClientError as error:
+            return isinstance(error, ApiError)
+        return True
+
+    def _explained(self, said: str) -> str:
+        if "permission denied" in said:
+            return f"this user may not open {self._remote}; add it to the host's group docker\n{said}"
+        return f"nothing answers at {self._remote}; is swarm-agent running?\n{said}".strip()
+
+
+class KeyTunnel(Tunnel):
+    """The login of an access key. The host ignores each session's command, and joins the session to its agent.
+
+    It never uses a login that the user shares by ControlMaster, because that may be another key's.
+    """
+
+    def __init__(self, url: str, options: Sequence[str] = ()) -> None:
+        super().__init__(url, "", [*options, "-oPreferredAuthentications=publickey"])
+
+    @contextlib.contextmanager
+    def opened(self, timeout: float) -> Iterator[Tunnel]:
+        """Log in, and see that the agent answers within `timeout` seconds. Raises ClientError."""
+        with contextlib.ExitStack() as stack:
+            folder, errors = stack.enter_context(private_folder()), stack.enter_context(tempfile.TemporaryFile("a+b"))
+            logins, numbers = stack.enter_context(contextlib.ExitStack()), itertools.count(1)
+
+            def another() -> list[str]:
+                control = f"{folder}/{next(numbers)}"
+                with contextlib.suppress(ClientError):  # then each session tries a login of its own
+                    logins.enter_context(self._logged_in(control, errors, "-oBatchMode=yes"))
+                return self._session(control)
+
+            first, self.path = f"{folder}/0", f"{folder}/r"
+            try:
+                self._master = logins.enter_context(self._logged_in(first, errors))
+            except ClientError as error:
+                raise ClientError(self._explained(error.reason)) from None
+            stack.enter_context(contextlib.closing(Relay(self.path, self._session(first), errors, another)))
+            _forget(errors)
+            if not self._answers(timeout):
+                raise ClientError(_said(errors) or "its agent does not answer")
+            yield self
+
+    def _session(self, control: str) -> list[str]:
+        return [*self._ssh, "-S", control, *_SESSION, "-oBatchMode=yes", *self._login, "swarm"]
+
+    def _explained(self, said: str) -> str:
+        if "Permission denied" in said:
+            return (
+                f"{said}\nIf ssh does not find your private key by itself, set SWARM_SSH_KEY to its path. Otherwise "
+                "the key was removed or never added, or this host takes no access keys. An administrator can check "
+                "with `swarm access ls` and `swarm access hosts`."
+            )
+        if "Host key verification failed" in said:
+            return f"{said}\nSet SWARM_KNOWN_HOSTS to what an administrator gets from `swarm access hosts`."
+        return said
+
+
+def _lost_python(session: list[str]) -> str:
+    """The host's own words if an upgrade of the distribution has taken the agent's Python; otherwise ""."""
+    command = [*session, "/usr/local/bin/swarmctl --version"]
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False)
+    except subprocess.TimeoutExpired:
+        return ""
+    return done.stderr.decode(errors="replace").strip() if done.returncode == NO_PYTHON else ""
+
+
+def _forget(errors: IO[bytes]) -> None:
+    errors.seek(0)  # ssh shares the position, and would leave zero bytes before its next line
+    errors.truncate()
+
+
+def _said(errors: IO[bytes]) -> str:
+    errors.seek(0)
+    return errors.read().decode(errors="replace").replace("\r", "").strip()

@@ -15,9 +15,6 @@ from swarm_agent.model.label.label_table import TABLE
 
 FOLDER = Path(__file__).resolve().parents[1] / "collections/swarm/cluster/plugins/module_utils/swarm_client/rules"
 HEAD = """\
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 # Written by docs/label_copies.py from the agent's model/label/{name}. Change that, and run `make reference`.
 """
 TABLE_TEXT = '''\

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Engine API client for a unix socket. It uses only the standard library, so hosts need no extra packages.
 
 Paths carry no API version, so the server uses its newest. An update needs the object's current version. Otherwise the

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Lists, hashes and packs the files that travel in an image. `docker import` makes the image from the archive."""
 
 from __future__ import annotations

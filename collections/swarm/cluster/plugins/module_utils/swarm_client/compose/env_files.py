@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Reads the env files of services, and lets stored variables stand in for them.
 
 A stored variable belongs to the files that it was imported from. The others were set by hand, or came from a pipe or

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Finds the files of a folder that travel into its volume: those that git does not ignore.
 
 Git is asked because it alone knows all rules, and that a tracked file is never ignored. Outside a repository nothing is

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Decides the kind of each folder that services mount from the user's machine.
 
 The first of these counts: a label, the kind that it was deployed as, a volume around it, and who may write to it.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Finds the values that an earlier release would have read differently.
 
 Up to 0.6.0, a COMPOSE_PROJECT_NAME in the environment kept its value when the stack got another name. A deployed stack

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """The table of all keys of the Compose Specification: type, short syntax, merge rule, and what a deployment does.
 
 The check, the merge, the warnings and docs/reference/compose-keys.md all derive from it.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Translates a service's labels. Compose users write all of them under `labels`, where a stack has the containers'.
 
 The table of labels says which ones belong to the service, and which names are wrong. A label in the wrong place is

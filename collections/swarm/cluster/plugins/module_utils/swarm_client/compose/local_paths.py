@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Translates the mounts of paths that exist only on the user's machine.
 
 A merged or data folder becomes a volume. A file or a small read-only folder travels as configs, which every manager

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Translates a service's `volumes` and `tmpfs`. local_paths.py does that for the paths of the user's machine."""
 
 from __future__ import annotations

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Loads compose files into one project: what `docker compose config` prints, with the location of every value.
 
 Each file is parsed (yaml_text.py), checked (shapes.py), completed by `extends` and `include`, and merged over the

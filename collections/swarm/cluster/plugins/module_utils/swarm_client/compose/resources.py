@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Translates what a service may use: processors, memory, GPUs, devices, privileges and the host's namespaces."""
 
 from __future__ import annotations

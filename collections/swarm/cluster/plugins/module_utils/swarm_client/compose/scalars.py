@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Converts scalars to the types of their fields. A variable always gives a string, so each type accepts one.
 
 An empty string counts as no value for every type but text. Each function raises ValueError.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """The vocabulary of the table of keys (keys.py), and the check of a parsed file against that table.
 
 The check substitutes variables, converts each scalar to its field's type, expands short syntax and makes paths

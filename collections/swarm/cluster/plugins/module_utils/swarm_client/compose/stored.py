@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Keeps stored variables in their place, and collects what a plan says about variables.
 
 Whoever may store a variable need not be whoever deploys. So a stored value never chooses what the deploying machine

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Parses YAML into nodes, with the scalar types of Docker's parser.
 
 That is YAML 1.2: `25:25`, `yes` and `off` are strings. As in Docker, 0440 is still octal and `<<` merges mappings.

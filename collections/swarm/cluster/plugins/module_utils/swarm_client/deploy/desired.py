@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """What the user asks for. swarm_client/compose makes it from the files, as plain data that Ansible can carry."""
 
 from __future__ import annotations

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Plans the return to a kept deployment. No I/O.
 
 Each service gets its old spec, with three exceptions. What runs once, such as a migration, is left alone. A service

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Deploys a Compose project or a stack file: reads the cluster, plans, lets the cluster check the plan, and applies it.
 
 `swarm deploy` and swarm_stack both call this, and each shows the same values in its own way. No state

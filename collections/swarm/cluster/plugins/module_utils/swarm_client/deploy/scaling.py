@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Plans other numbers of replicas for a deployed stack, as `stop`, `start` and `scale` need. No I/O.
 
 A stopped service is one with 0 replicas. Nothing else is stored: the history tells how many it was deployed with.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Takes a node out of service for a reboot, and back. The leader moves the tasks; this file asks, orders and waits.
 
 The node's label is the only record of a reboot that has begun, so any machine can finish an interrupted one.

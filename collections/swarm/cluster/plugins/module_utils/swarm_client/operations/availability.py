@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """The guards and waits around a change of a node's availability. swarm_node and `swarm host drain` both use them."""
 
 from __future__ import annotations

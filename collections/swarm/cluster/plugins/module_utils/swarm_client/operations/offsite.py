@@ -1,7 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
-
 """Brings the off-site copy to the state that the module swarm_offsite asks for."""
 
 from __future__ import annotations

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Decides from all hosts' reports how a cluster gets its quorum back. No I/O.
 
 A node is lost only if neither the controller nor any surviving manager reaches its agent. Any sign of a leader, of a

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Recovers from the loss of nodes: restores their volumes elsewhere, removes the nodes, and waits for the tasks.
 
 It is the last step after each disaster, and needs a quorum. It keeps no state outside the cluster, and removes a node

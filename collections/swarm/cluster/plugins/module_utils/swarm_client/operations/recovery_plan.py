@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Decides what the recovery from lost nodes does, and puts it into words. No I/O; the caller gives the time.
 
 A successor takes a lost node's labels, and perhaps its name. Services that have waited for that node then start at

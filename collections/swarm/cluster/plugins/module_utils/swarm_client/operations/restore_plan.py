@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Plans the restore of a lost cluster on new hosts. No I/O.
 
 `saved` is the output of `swarmctl state inspect`. Each of `hosts` has its inventory `name`, its `hostname`, its

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """This machine's engine as a deployment's builder, through the docker CLI. Everything here raises ClientError."""
 
 from __future__ import annotations

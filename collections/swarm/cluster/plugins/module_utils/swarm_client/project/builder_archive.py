@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Writes an image as an upload: a line of JSON, and then the layers that the cluster lacks, each compressed with gzip.
 
 Layers are known by the digests of their uncompressed bytes. Those are the same in both image stores, unlike ids.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """`--no-build`: puts images of this machine's engine in the place of a project's builds.
 
 Such an image is known by a hash of its id, never by that of the files. So no other image can pass for it, and it passes

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Tells which nodes meet placement constraints, by the rules of the agent's model/service/constraints.py."""
 
 from __future__ import annotations

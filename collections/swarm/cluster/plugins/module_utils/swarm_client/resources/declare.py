@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Base for declarative modules: read, plan, apply and read again, with check mode and retries on conflict.
 
 A module subclasses `Declaration`, implements one method per state, and records each change before making it.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Derives a module's argument spec, documentation and spec paths from one table of options.
 
 A `Field` holds an option's name, description and accepted values. Its optional `path` locates the value in an API

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Reads and extends the history that the cluster keeps of a stack's deployments. Below feature level 4 it has none."""
 
 from __future__ import annotations

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Maps module options to paths in a spec. One table yields the new spec, `changed`, check mode and the diff. No I/O.
 
 A given option overwrites its path, and an omitted option leaves it unchanged. Values are normalized for comparison:

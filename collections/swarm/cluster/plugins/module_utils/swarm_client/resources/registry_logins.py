@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Finds the credentials for an image's registry, in a task's options or in the files of `docker login`.
 
 The API never returns a service's credentials. So a label stores their slow, salted hash, as for secrets, and a module

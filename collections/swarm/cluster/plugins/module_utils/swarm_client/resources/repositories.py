@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Tells whether a project is the one that a stack was deployed from. No I/O.
 
 A *source* has the `Remote` of a git repository in one spelling, its first commits as `Roots`, and the project's `Path`

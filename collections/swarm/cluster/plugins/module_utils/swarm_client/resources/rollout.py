@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Decides from one snapshot of the API whether a service has converged. No I/O.
 
 Tasks count by their observed state, and only on nodes that are up. The desired number of tasks must keep running for

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """The options of swarm_service: names, descriptions, accepted values and paths in a ServiceSpec.
 
 The module's argument spec, documentation (doc_fragments/service.py) and plan all derive from this table.

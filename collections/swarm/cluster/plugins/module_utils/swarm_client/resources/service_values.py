@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Converts swarm_service options to ServiceSpec values, and normalizes those values for comparison.
 
 An UpdateConfig without parallelism means "all at once", but a missing UpdateConfig means "one at a time". So a new one

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Chooses the address at which the other hosts reach a host. No I/O.
 
 A host's own facts give a first choice and an order of preference. If a new host has several addresses, the hosts send

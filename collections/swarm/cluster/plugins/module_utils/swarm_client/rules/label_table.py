@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 # Written by docs/label_copies.py from the agent's model/label/label_table.py. Change that, and run `make reference`.
 """All labels of this project: where each belongs, and which feature level it needs."""
 

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Compares the cluster's networks with the IPv4 addresses and routes that hosts use. No I/O.
 
 Each overlay is a route on its hosts. The managers refuse a host that the cluster would cut off, but only when it joins.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """keepalived's files for a floating address. No I/O.
 
 They name no other host, so hosts come and go without a change. Healthy routers have the same priority, so the address

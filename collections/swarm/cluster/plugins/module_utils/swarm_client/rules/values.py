@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Converts durations, sizes and CPU counts between readable text and the API's nanoseconds, bytes and nano-CPUs."""
 
 from __future__ import annotations

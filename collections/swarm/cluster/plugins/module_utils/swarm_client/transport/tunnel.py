@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """A local unix socket that leads to a socket on another host, over one ssh login. `swarm` and the inventory use it.
 
 OpenSSH forwards the socket if it can. Otherwise each connection runs `docker system dial-stdio` in a session of the

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Advises the labels that let the cluster's routers replace a proxy which reads the engine's socket.
 
 Users paste this advice, so it must never open a site. A site gets labels only if everything is understood that may

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Reads the rule of a Traefik router, such as Host(`a`) && (PathPrefix(`/b`) || PathPrefix(`/c`)).
 
 With `and` and `or` for its operators, a rule is a Python expression. It is parsed, and never run.

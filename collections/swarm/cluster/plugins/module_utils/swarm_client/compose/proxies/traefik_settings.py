@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Reads Traefik's static configuration. A setting that is not known to be harmless may be a guard.
 
 Traefik takes its file, or else its flags, or else its variables. Guards count here in all three, because their author

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Stops a deployment of an older commit than the one that runs, such as that of a slow pipeline. No I/O.
 
 A shallow clone knows little more than its commit's parents, time and branch. The history keeps this *lineage* of each

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Stops before a stack loses values that an earlier release took from another COMPOSE_PROJECT_NAME. No I/O.
 
 swarm_client/compose/former_name.py finds those values in the files.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Finds what a service would share with a service of another stack: a name on a network, or a path that both write.
 
 That is what staging gets from production's files. It is refused only while it is new, so that stacks stay updatable.

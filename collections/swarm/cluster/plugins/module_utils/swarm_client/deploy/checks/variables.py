@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Stops a deployment that would empty a variable, and keeps stored values out of what a plan shows. No I/O.
 
 The cluster need not store a variable for this: the running specs show what has a value.

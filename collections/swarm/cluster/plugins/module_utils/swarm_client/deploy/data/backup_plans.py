@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Plans the backups that the label swarm.backup.before asks for, and finds those that undo a migration. No I/O.
 
 A backup comes just before the first named service changes, so that it lacks as few writes as possible. The labelled

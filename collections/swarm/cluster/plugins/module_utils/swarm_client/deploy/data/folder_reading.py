@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Asks the hosts about a project's folders: which files a volume has, and what tasks have written. It changes nothing.
 
 The agent's api/folders.py answers. The functions raise ClientError.

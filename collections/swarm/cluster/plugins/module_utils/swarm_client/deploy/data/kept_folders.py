@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Gives managed volumes to the folders that would be anonymous volumes: `volumes: [/db]` and an image's VOLUME. No I/O.
 
 Compose hands such a volume to the next container, but a task would start with an empty one. A *kept folder* is a mount

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Plans how a project's files get into the volumes of its merged folders. No I/O.
 
 The agents merge when a task starts (the agent's model/volume/merged_folders.py). So a plan only puts two labels on the

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """The folders of a project in the cluster: which kind each was deployed as, and what the user must know. No I/O.
 
 A *merged* folder is a managed volume whose name spells the folder's path, and that gets the project's files

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Decides how each service of a Compose project keeps its data: by managed volumes, by a fixed host, or both. No I/O.
 
 Services that share a volume form a group, and the decision is the group's. Otherwise the first service to start would

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Finds and builds the images that a deployment builds, and reads images' folders.
 
 A build is tagged with the hash of its inputs, so the next run finds it without building. Services are pinned to the

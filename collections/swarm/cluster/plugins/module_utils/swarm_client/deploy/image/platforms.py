@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Tells which hosts can run a service's image, before and after its build. No I/O.
 
 A build is for the platform that `platform` names, and else for its builder's own, so nothing is emulated unasked. It

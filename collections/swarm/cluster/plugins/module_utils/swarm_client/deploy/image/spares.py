@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Waits until two hosts keep each image of a stack that no registry has. The cluster makes the copies by itself."""
 
 from __future__ import annotations

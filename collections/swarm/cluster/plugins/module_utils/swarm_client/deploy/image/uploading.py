@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Gives the manager an image from outside the cluster. project/builder_archive.py writes the upload, and the
 agent's api/image_uploads.py reads it."""
 

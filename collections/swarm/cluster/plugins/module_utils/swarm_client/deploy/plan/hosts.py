@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Chooses the fixed hosts. No I/O.
 
 A compose file assumes one machine. Services that share something of a host form a group, and the group runs where its

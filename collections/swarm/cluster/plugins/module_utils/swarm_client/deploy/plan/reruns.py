@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Decides whether a job must run again because the stack has other data than in its last run. No I/O.
 
 A job seldom mounts the data that it migrates, so all volumes of the stack count. Its label remembers the generation of

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Narrows a deployment to the services that the user names. No I/O.
 
 The other services become inactive, like those of another profile. Dependencies stay in the plan, so that the rollout

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Plans a stack file, which means what it means to `docker stack deploy`. No I/O.
 
 Its services get no labels, volumes or hosts from us. They change in the file's order, and none waits for another.

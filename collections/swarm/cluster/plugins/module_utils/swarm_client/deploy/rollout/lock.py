@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Lets one deployment of a stack run at a time.
 
 The lock is a config, because only one client can create a name, in every release. Its holder updates it every few

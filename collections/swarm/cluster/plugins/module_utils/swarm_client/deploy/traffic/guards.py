@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Compares the guards of two versions of a service, address by address. No I/O.
 
 Only the kinds count. Other users or addresses are an ordinary change, which the plan shows.

@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Says which ports a plan opens to the outside, and warns about those of databases. No I/O.
 
 A port on all addresses counts as public, whatever addresses the cluster knows: a host may have a second one, or a

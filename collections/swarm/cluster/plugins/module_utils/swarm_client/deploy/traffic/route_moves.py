@@ -1,6 +1,3 @@
-# Copyright: swarm.cluster contributors
-# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
-# SPDX-License-Identifier: GPL-3.0-or-later
 """Keeps a guarded path closed while it moves from one service to another. No I/O.
 
 A service usually gives up a route before another takes it. Meanwhile a shorter, open route would get the requests. So

@@ -8,14 +8,14 @@ import os
 import sys
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 
 from swarm_client.api import caller
-from swarm_client.api.client import ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError, Kind
 
 from . import short_names, ssh_addresses, swarmctl
 from .arguments import Commands, below
-from .cluster.client import Agent, CommandError, console_for
+from .cluster.console import console_for
 from .session import Session
 
 ON_HOSTS_ONLY = {
@@ -51,9 +51,9 @@ def add_commands(commands: Commands) -> None:
 def _run(name: str, command: Callable[..., None], session: Session) -> None:
     if name in ON_HOSTS_ONLY:
         raise ClientError(f"run `swarmctl {name}` on a host, because {ON_HOSTS_ONLY[name]}")
-    agent, session.any_host = Agent(swarmctl.DEFAULT_SOCKET), name in _WITHOUT_QUORUM
-    if "agent" in inspect.signature(command).parameters:
-        agent = Agent(Path(session.manager.socket), url=session.manager.endpoint.url)
+    client, session.any_host = Client(), name in _WITHOUT_QUORUM
+    if "client" in inspect.signature(command).parameters:
+        client = swarmctl.open_client(session.manager.socket, session.manager.endpoint.url)
         asked = name if getattr(session.options, "lose", None) is None else f"{name} --lose"
         if session.manager.uses_key and asked not in _FOR_KEYS:
             remedy = _INSTEAD_OF_OVERVIEWS if name in ("status", "top", "ui") else ""
@@ -64,9 +64,9 @@ def _run(name: str, command: Callable[..., None], session: Session) -> None:
     arguments = argparse.Namespace(**{**vars(session.options), "run": command})
     arguments.find_addresses = lambda: ssh_addresses.by_node(session.manager)
     try:
-        swarmctl.execute(agent, arguments, console_for(sys.stdout))
-    except CommandError as error:
-        if error.status == 404 and error.cause == "page not found":
+        swarmctl.execute(client, arguments, console_for(sys.stdout))
+    except ClientError as error:
+        if error.kind == Kind.UNKNOWN_ROUTE:
             cause = f"{session.manager} runs an older release, which lacks `{name}`"
             raise ClientError(cause, remedy="see `swarm upgrade`") from None
-        raise ClientError(error.cause, remedy=error.remedy) from None
+        raise ClientError(error.cause, "" if error.status else error.call, error.remedy) from None

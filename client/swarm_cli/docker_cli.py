@@ -6,7 +6,7 @@ import argparse
 import signal
 import subprocess
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.project.builder import without_endpoint
 from swarm_client.transport.manager import Manager
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from swarm_agent import __version__
-from swarm_client.api.client import ApiError, ClientError
+from swarm_client.api.errors import ApiError, ClientError, Kind
 
 from .arguments import CLUSTER, FLAGS, PROJECT, add_shared, below, merge_shared, refuse_empty_targets
 from .compose_advice import ADVICE
@@ -99,7 +99,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _cause(error: ClientError) -> str:
     """The request would only distract from a refusal. It does explain a lost connection, or an unknown route."""
-    is_refusal = isinstance(error, ApiError) and error.status < 500 and error.cause != "page not found"
+    is_refusal = isinstance(error, ApiError) and error.status < 500 and error.kind != Kind.UNKNOWN_ROUTE
     return f"{error.call}: {error.cause}" if error.call and not is_refusal else str(error.cause)
 
 

@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import TextIO
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy import progress
 from swarm_client.deploy.progress import Status
 

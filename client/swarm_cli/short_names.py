@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import ComposeError
 from swarm_client.deploy.data.project_folders import volume_of
 from swarm_client.resources.patch import read

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport.manager import Manager, connect
 from swarm_client.transport.silence import Silence, address_of
 from swarm_client.transport.target import Target

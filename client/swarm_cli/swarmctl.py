@@ -11,6 +11,8 @@ from pathlib import Path
 from rich.console import Console
 
 from swarm_agent import __version__
+from swarm_client.api.client import SOCKET, Client
+from swarm_client.api.errors import ClientError
 
 from .cluster import (
     access,
@@ -29,10 +31,10 @@ from .cluster import (
     ui,
     volume,
 )
-from .cluster.client import Agent, CommandError, console_for
+from .cluster.console import console_for
 from .verbs import Commands, Parser, verbs_of
 
-DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
+DEFAULT_SOCKET = Path(SOCKET)
 OWN_NAME = "Where advice or an example says `swarm`, type `swarmctl` on a host."
 
 
@@ -54,9 +56,14 @@ def add_commands(commands: Commands) -> None:
         module.add_commands(commands)
 
 
-def execute(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Call the command's function with the values that it names as parameters. Raises CommandError."""
-    values = {**vars(arguments), "agent": agent, "console": console}
+def open_client(socket: Path | str, name: str = "") -> Client:
+    """Return the verbs' client. It waits out no election, because some verbs must report a lost quorum at once."""
+    return Client(socket, name=name, retry_seconds=0)
+
+
+def execute(client: Client, arguments: argparse.Namespace, console: Console) -> None:
+    """Call the command's function with the values that it names as parameters. Raises ClientError."""
+    values = {**vars(arguments), "client": client, "console": console}
     arguments.run(**{name: values[name] for name in inspect.signature(arguments.run).parameters})
 
 
@@ -65,11 +72,11 @@ def main(argv: list[str] | None = None) -> None:
     parser = build_parser()
     arguments = parser.parse_args(argv)
     try:
-        execute(Agent(arguments.socket), arguments, console_for(sys.stdout))
-    except CommandError as error:
-        advised = re.findall(r"(?<!docker )\bswarm (\w+)", str(error))
+        execute(open_client(arguments.socket), arguments, console_for(sys.stdout))
+    except ClientError as error:
+        advised = re.findall(r"(?<!docker )\bswarm (\w+)", error.text)
         hint = f"\n{OWN_NAME}" if verbs_of(parser).keys() & advised else ""
-        sys.exit(f"swarmctl: {error}{hint}")
+        sys.exit(f"swarmctl: {error.text}{hint}")
 
 
 if __name__ == "__main__":

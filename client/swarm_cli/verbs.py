@@ -43,7 +43,7 @@ def _nearest(parser: argparse.ArgumentParser, word: str) -> list[str]:
 
 def add_verb(commands: Commands, name: str, run: Callable[..., Any], summary: str) -> argparse.ArgumentParser:
     """Declare a verb. The docstring of `run` is its help text. Its parameters name what it needs: any argument of
-    the returned parser, and what the program offers, such as `agent` and `console`."""
+    the returned parser, and what the program offers, such as `client` and `console`."""
     parser: Parser = commands.add_parser(name, help=summary, description=inspect.getdoc(run))
     parser.set_defaults(run=run)
     return parser

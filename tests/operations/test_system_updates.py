@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE
 
-from swarm_client.api.client import SOCKET, ClientError
+from swarm_client.api.client import SOCKET
+from swarm_client.api.errors import ClientError
 from swarm_client.transport.tunnel import Tunnel
 from tests.support.clusterkit import nodes
 from tests.support.labkit import Host, Lab

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
 
-from swarm_client.api.client import Client, ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.support.records import SAVED
 
 MINUTE = 60

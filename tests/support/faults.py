@@ -7,7 +7,8 @@ import itertools
 import time
 from contextlib import closing, contextmanager
 
-from swarm_client.api.client import Client, ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.support import excuses, failures
 from tests.support.alarms import MINUTE, Cause, of_checks, problems
 from tests.support.records import SITE, Site

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 from rich.console import Console
 
@@ -17,8 +16,8 @@ from swarm_agent.model.stack.access import USER
 from swarm_agent.model.times import rfc3339
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError
 
 KEYS, LOGINS = "/swarm-agent/v1/access-keys", "/swarm-agent/v1/access-logins"
 SSH_PORT = 22
@@ -50,7 +49,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def add_key(
-    agent: Agent,
+    client: Client,
     console: Console,
     name: str,
     key: str,
@@ -68,7 +67,7 @@ def add_key(
     """
     grant = {"Role": role, "Stacks": stacks, "Allow": allow or []}
     body = {"Name": name, "PublicKey": _public_key(key), "Grant": grant, "ExpiresAt": _expiry(expires)}
-    answer = agent.json(f"{KEYS}?replace={int(replace)}", body)
+    answer = client.post(KEYS, body, replace=replace)
     if answer["Before"] is None:
         console.print(f"added access key {name} ({answer['Key']['Fingerprint']})")
     elif answer["Changes"]:
@@ -78,7 +77,7 @@ def add_key(
     for warning in answer["Warnings"]:
         console.print(f"warning: {warning}", style="yellow")
     console.print(f"The role limits the user {USER}. Where the key logs in as another user, it keeps those rights.")
-    show_hosts(agent, console, as_json=False, find_addresses=find_addresses)
+    show_hosts(client, console, as_json=False, find_addresses=find_addresses)
 
 
 def _public_key(file: str) -> str:
@@ -89,9 +88,9 @@ def _public_key(file: str) -> str:
         data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
         return read_public_key(data.decode("utf-8-sig", errors="replace"))
     except OSError as error:  # without the name, which may be a key
-        raise CommandError(f"--key: cannot read the file: {error.strerror}") from None
+        raise ClientError(f"--key: cannot read the file: {error.strerror}") from None
     except ValueError as error:
-        raise CommandError(f"--key {file}: {error}") from None
+        raise ClientError(f"--key {file}: {error}") from None
 
 
 def _expiry(text: str | None) -> str:
@@ -104,12 +103,12 @@ def _expiry(text: str | None) -> str:
     except ValueError:
         life = 0
     if not life:
-        raise CommandError(f"--expires {text!r}: write a duration such as 90d, a date such as 2030-01-31, or never")
+        raise ClientError(f"--expires {text!r}: write a duration such as 90d, a date such as 2030-01-31, or never")
     return rfc3339(time.time_ns() + life)
 
 
-def list_keys(agent: Agent, console: Console, as_json: bool) -> None:
-    keys, table = agent.json(KEYS), TextTable("NAME", "ROLE", "STACKS", "ALLOW", "EXPIRES", "FINGERPRINT")
+def list_keys(client: Client, console: Console, as_json: bool) -> None:
+    keys, table = client.get(KEYS), TextTable("NAME", "ROLE", "STACKS", "ALLOW", "EXPIRES", "FINGERPRINT")
     for key in keys:
         grant, end = key["Grant"], f"{key['ExpiresAt'][:19]}Z" if key["ExpiresAt"] else "never"
         expires = "expired" if key["Expired"] else end
@@ -121,17 +120,17 @@ def list_keys(agent: Agent, console: Console, as_json: bool) -> None:
         console.print(table if keys else "there are no access keys")
 
 
-def remove_key(agent: Agent, console: Console, name: str) -> None:
-    agent.call("DELETE", f"{KEYS}/{quote(name, safe='')}")
+def remove_key(client: Client, console: Console, name: str) -> None:
+    client.delete(join_path(KEYS, name))
     console.print(f"removed access key {name}")
 
 
-def show_hosts(agent: Agent, console: Console, as_json: bool, find_addresses: FindAddresses) -> None:
+def show_hosts(client: Client, console: Console, as_json: bool, find_addresses: FindAddresses) -> None:
     """Check that each manager lets access keys log in, and print the variables that lead a pipeline to them.
 
     It fails if no manager does, or if none tells its host keys.
     """
-    logins, reached = agent.json(LOGINS), find_addresses()
+    logins, reached = client.get(LOGINS), find_addresses()
     verdicts, urls, known_hosts = [], [], []
     for login in logins:
         verdicts += _verdict(login, is_reached=login.get("Node") in reached)
@@ -145,9 +144,9 @@ def show_hosts(agent: Agent, console: Console, as_json: bool, find_addresses: Fi
     else:
         console.print("\n".join(["", *verdicts]))
     if all(login.get("Problems") for login in logins):
-        raise CommandError("no manager lets access keys log in", remedy="repair that, and run `swarm access hosts`")
+        raise ClientError("no manager lets access keys log in", remedy="repair that, and run `swarm access hosts`")
     if all(login.get("Problems") or not login.get("HostKeys") for login in logins):
-        raise CommandError("no usable manager told its host keys; the access keys stay, so run `swarm access hosts`")
+        raise ClientError("no usable manager told its host keys; the access keys stay, so run `swarm access hosts`")
     if not as_json:
         console.print("\nSet these variables, and put the private key into SWARM_SSH_KEY.")
         console.print("If clients reach a manager at another address or port, change it in both.\n")

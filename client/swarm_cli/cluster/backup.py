@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import time
-from urllib.parse import quote
 
 from rich.console import Console
 
 from swarm_agent.model.words import size_text
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError
 
 from . import backup_jobs as jobs
 from . import recover
 from .backup_jobs import Json
-from .client import Agent, CommandError
+from .console import ask_consent
 from .volume_tasks import await_tasks
 
 
@@ -39,34 +40,34 @@ def add_commands(actions: Commands) -> None:
     parser.add_argument("--wait", type=int, default=300, metavar="SECONDS", help="the limit (default: %(default)s)")
 
 
-def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) -> None:
+def backup(client: Client, console: Console, name: str, init: bool, cancel: bool) -> None:
     """Back up a volume as its service's labels say, together with the other volumes of its task.
 
     The backup goes on if you interrupt this command.
     """
     if cancel:
-        agent.call("DELETE", jobs.path(name, "backups"))
+        client.delete(jobs.path(name, "backups"))
         console.print(f"{name}: cancelled")
         return
-    started = jobs.start(agent, console, name, "backups", {"Init": init})
+    started = jobs.start(client, console, name, "backups", {"Init": init})
     errors = []
     for volume in sorted(started["Volumes"], key=lambda volume: volume != name):
-        outcome = jobs.wait(agent, console, volume, started["Job"])
+        outcome = jobs.wait(client, console, volume, started["Job"])
         if written := outcome.get("Snapshot"):
             console.print(f"{volume}: saved {size_text(written['Size'])} as backup {written['ID'][: jobs.ID]}")
         if outcome.get("Error"):
             errors.append(f"{volume}: {outcome['Error']}")
-        elif warning := agent.json(jobs.path(volume, "backups"))["Health"].get("Warning"):
+        elif warning := client.get(jobs.path(volume, "backups"))["Health"].get("Warning"):
             console.print(f"Warning: {warning}")
     if errors:
-        raise CommandError("\n".join(errors))
+        raise ClientError("\n".join(errors))
 
 
-def backups(agent: Agent, console: Console, name: str, as_json: bool) -> None:
+def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
     """List the backups in a volume's repository, newest first."""
-    if not (running := agent.json(jobs.path(name, "backups")).get("Job")) or running["Action"] == "list":
-        jobs.refresh(agent, Console(quiet=True) if as_json else console, name)
-    found = agent.json(jobs.path(name, "backups"))
+    if not (running := client.get(jobs.path(name, "backups")).get("Job")) or running["Action"] == "list":
+        jobs.refresh(client, Console(quiet=True) if as_json else console, name)
+    found = client.get(jobs.path(name, "backups"))
     if as_json:
         console.print_json(data=found)
         return
@@ -96,7 +97,7 @@ def _table(found: Json) -> TextTable:
     return table
 
 
-def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, node: str, yes: bool) -> None:
+def restore(client: Client, console: Console, name: str, snapshot: str, to: str, node: str, yes: bool) -> None:
     """Replace a volume's data with a backup, or with --to create a new volume from it.
 
     The task runs until the backup is downloaded and verified. Then it restarts, and its former data is set aside.
@@ -105,12 +106,12 @@ def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, n
     """
     request: Json = {"Snapshot": snapshot, "To": to, "Node": node}
     try:
-        jobs.refresh(agent, console, name, node)
-    except CommandError as error:
+        jobs.refresh(client, console, name, node)
+    except ClientError as error:
         if not snapshot or error.status:
             raise
-        console.print(f"Warning: {error}")  # the named backup may be in a place that has answered
-    plan = agent.json(jobs.path(name, "restore"), {**request, "DryRun": True})
+        console.print(f"Warning: {error.text}")  # the named backup may be in a place that has answered
+    plan = client.post(jobs.path(name, "restore"), {**request, "DryRun": True})
     what, host = jobs.described(plan["Snapshot"]), plan["Hostname"]
     request |= {"Snapshot": plan["Snapshot"]["ID"]}
     if not to:
@@ -118,22 +119,22 @@ def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, n
         console.print("Its tasks restart without what they wrote since then. The present data is set aside.")
         for warning in plan.get("Warnings", ()):
             console.print(f"Warning: {warning}")
-        jobs.ask_consent("Restore it?", given=yes)
+        ask_consent("Restore it?", given=yes)
         request |= {"ReplaceGeneration": plan.get("Generation", 0)}
-    host = jobs.run(agent, console, name, "restore", request)["Hostname"]
+    host = jobs.run(client, console, name, "restore", request)["Hostname"]
     inside = ", as the file `dump`" if plan["Snapshot"]["Dump"] else ""
     console.print(f"{to or name} on {host} holds {what}{inside}")
-    await_tasks(agent, console, [to or name], "the backup is restored")
+    await_tasks(client, console, [to or name], "the backup is restored")
 
 
-def handover(agent: Agent, console: Console, node: str, wait: int) -> None:
+def handover(client: Client, console: Console, node: str, wait: int) -> None:
     """Wait until a drained host has passed on its copies of the repository `cluster`. remove_node.yml runs this."""
     deadline = time.monotonic() + wait
-    while left := agent.json(f"/swarm-agent/v1/handover/{quote(node, safe='')}"):
+    while left := client.get(join_path("/swarm-agent/v1/handover", node)):
         if time.monotonic() > deadline:
-            raise CommandError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
+            raise ClientError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
         time.sleep(1)
-    warnings = agent.json(f"/swarm-agent/v1/volume-warnings?node={quote(node, safe='')}")
+    warnings = client.get("/swarm-agent/v1/volume-warnings", node=node)
     in_folders = [it["Text"] for it in warnings if it.get("Backups")]
     for text in in_folders:
         console.print(f"Warning: {text}")

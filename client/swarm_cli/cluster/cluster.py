@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
-from json import dumps
 from typing import Any
-from urllib.parse import quote
 
 from rich.console import Console
 
@@ -15,9 +12,11 @@ from swarm_agent.model.service.extensions import REBALANCE
 from swarm_agent.model.words import counted
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import set_labels
 
 from . import quorum
-from .client import Agent, CommandError
 from .encryption import show_encryption
 from .losses import show_losses
 from .problems import ERROR, WARNING, ProblemList, read_problems, require_none, show_problems
@@ -63,38 +62,40 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("service", metavar="SERVICE", help="name or id")
 
 
-def status(agent: Agent, console: Console, as_json: bool = False, check: str | None = None) -> None:
+def status(client: Client, console: Console, as_json: bool = False, check: str | None = None) -> None:
     """Show the cluster in one screen, as this host sees it. The problems come first."""
-    if report := quorum.without_leader(agent):
+    if report := quorum.without_leader(client):
         quorum.refuse(report, console, as_json)
-    found = read_problems(agent)
+    found = read_problems(client)
     if as_json:
-        _show_json(agent, console, found)
+        _show_json(client, console, found)
     else:
         show_problems(found, console)
-        _show_state(agent, console, _this_host(agent, found))
+        _show_state(client, console, _this_host(client, found))
     if check:
         require_none(found, check)
 
 
-def _this_host(agent: Agent, found: ProblemList) -> dict[str, Any]:
+def _this_host(client: Client, found: ProblemList) -> dict[str, Any]:
     """The section "Swarm" of /info. A manager can show the cluster even if its engine does not answer."""
     if found.unknown:
-        return dict(agent.json("/info")["Swarm"])
+        return dict(client.get("/info")["Swarm"])
     try:
-        return dict(replace(agent, timeout=INFO_SECONDS).json("/info")["Swarm"])
-    except CommandError as error:
-        return {"LocalNodeState": "unknown", "ControlAvailable": True, "Error": f"cannot ask its engine: {error}"}
+        return dict(client.with_timeout(INFO_SECONDS).get("/info")["Swarm"])
+    except ClientError as error:
+        return {"LocalNodeState": "unknown", "ControlAvailable": True, "Error": f"cannot ask its engine: {error.text}"}
 
 
-def _show_json(agent: Agent, console: Console, found: ProblemList) -> None:
-    swarm = _this_host(agent, found)
-    lists = {"Nodes": "/nodes", "Services": "/v1.41/services?status=true"} if swarm.get("ControlAvailable") else {}
+def _show_json(client: Client, console: Console, found: ProblemList) -> None:
+    swarm = _this_host(client, found)
+    lists = {}
+    if swarm.get("ControlAvailable"):
+        lists = {"Nodes": client.get("/nodes"), "Services": client.get("/v1.41/services", status=True)}
     problems = None if found.unknown else found.problems
-    console.print_json(data={"Problems": problems, "Host": swarm, **{key: agent.json(it) for key, it in lists.items()}})
+    console.print_json(data={"Problems": problems, "Host": swarm, **lists})
 
 
-def _show_state(agent: Agent, console: Console, swarm: dict[str, Any]) -> None:
+def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None:
     console.print(f"this host: {swarm['LocalNodeState']}")
     if swarm.get("Error"):
         console.print(f"error: {split_code(swarm['Error'])[1]}")
@@ -102,24 +103,24 @@ def _show_state(agent: Agent, console: Console, swarm: dict[str, Any]) -> None:
         console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
     elif not swarm.get("ControlAvailable"):
         return
-    if levels := agent.optional("/swarm-agent/v1/level"):
+    if levels := client.optional("/swarm-agent/v1/level"):
         console.print(
             f"feature level: cluster {levels.get('Cluster') or 'unknown'}, this host's agent {levels['Agent']}"
         )
     if not swarm.get("ControlAvailable"):
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
         console.print(f"role: worker; managers: {managers}")
-        if not swarm.get("Error") and not (agent.optional(quorum.PATH) or {}).get("HasLeader", True):
+        if not swarm.get("Error") and not (client.optional(quorum.PATH) or {}).get("HasLeader", True):
             console.print(f"it reaches no leader. {WAY_TO_QUORUM}")
     else:
-        console.print(f"\n{nodes_table(agent)}\n\n{services_table(agent)}\n")
-        show_encryption(agent, console)
+        console.print(f"\n{nodes_table(client)}\n\n{services_table(client)}\n")
+        show_encryption(client, console)
 
 
-def nodes_table(agent: Agent) -> TextTable:
+def nodes_table(client: Client) -> TextTable:
     """All nodes, managers first."""
     table = TextTable("NODE", "ADDRESS", "STATE", "AVAILABILITY", "MANAGER", "AGENT", "LEVEL")
-    for node in sorted(agent.json("/nodes"), key=lambda node: ("ManagerStatus" not in node, _hostname(node))):
+    for node in sorted(client.get("/nodes"), key=lambda node: ("ManagerStatus" not in node, _hostname(node))):
         manager = node.get("ManagerStatus", {})
         role = "leader" if manager.get("Leader") else manager.get("Reachability", "")
         status, spec = node["Status"], node["Spec"]
@@ -136,12 +137,12 @@ def nodes_table(agent: Agent) -> TextTable:
     return table
 
 
-def services_table(agent: Agent) -> TextTable:
+def services_table(client: Client) -> TextTable:
     """A table of all services with their task counts and update status."""
     table = TextTable("SERVICE", "MODE", "RUNNING", "IMAGE", "UPDATE")
-    services = sorted(agent.json("/v1.41/services?status=true"), key=lambda service: service["Spec"]["Name"])
-    nodes = agent.json("/nodes")
-    running = running_counts(services, nodes, lambda filters: agent.json(f"/tasks?filters={quote(dumps(filters))}"))
+    services = sorted(client.get("/v1.41/services", status=True), key=lambda service: service["Spec"]["Name"])
+    nodes = client.get("/nodes")
+    running = running_counts(services, nodes, lambda filters: client.get("/tasks", filters=filters))
     for service, count in zip(services, running, strict=True):
         spec, status = service["Spec"], service.get("ServiceStatus", {})
         mode = next(iter(spec["Mode"]), "")
@@ -165,7 +166,7 @@ def _hostname(node: dict[str, dict[str, str]]) -> str:
     return node["Description"].get("Hostname", "")
 
 
-def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lose: list[str] | None = None) -> None:
+def explain(client: Client, console: Console, term: str, kind: str, json: bool, lose: list[str] | None = None) -> None:
     """Explain why a task waits, why it was moved or replaced, why a node is empty.
 
     swarm explain web                   whether it matches its spec, why tasks wait, which were replaced and why
@@ -178,10 +179,10 @@ def explain(agent: Agent, console: Console, term: str, kind: str, json: bool, lo
     """
     if lose is not None:
         if kind:
-            raise CommandError("--kind does not apply to --lose")
-        show_losses(agent, console, lose, json)
+            raise ClientError("--kind does not apply to --lose")
+        show_losses(client, console, lose, json)
         return
-    answer = agent.json(f"/swarm-agent/v1/explain/{quote(term, safe='')}" + (f"?kind={kind}" if kind else ""))
+    answer = client.get(join_path("/swarm-agent/v1/explain", term), kind=kind or None)
     if json:
         console.print_json(data=answer)
         return
@@ -210,7 +211,7 @@ def history_table(steps: list[dict[str, Any]]) -> TextTable:
     return table
 
 
-def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto: str | None) -> None:
+def rebalance(client: Client, console: Console, service: str, dry_run: bool, auto: str | None) -> None:
     """Spread the tasks of replicated services over the nodes again, one by one.
 
         swarm rebalance --dry-run          show what would move, and why; change nothing
@@ -222,13 +223,13 @@ def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto:
     """
     if auto is not None:
         if service or dry_run:
-            raise CommandError(
+            raise ClientError(
                 "--auto applies to the whole cluster", remedy="do not combine it with a service or --dry-run"
             )
-        agent.set_label(REBALANCE, "auto" if auto == "on" else "")
+        set_labels(client, {REBALANCE: "auto" if auto == "on" else ""})
         console.print(f"automatic rebalancing is {auto}")
         return
-    answer = agent.json("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
+    answer = client.post("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
     moves = answer["Moves"]
     if moves:
         table = TextTable("SERVICE", "SLOT", "FROM", "TO", "REASON")
@@ -245,11 +246,11 @@ def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto:
         console.print(f"left alone: {left['Service']}: {left['Reason']}")
 
 
-def update(agent: Agent, console: Console, action: str, service: str) -> None:
+def update(client: Client, console: Console, action: str, service: str) -> None:
     """Pause or resume a service's update.
 
     Updated tasks keep the new version. The others keep the old one until the update continues.
     `docker service rollback SERVICE` reverts a paused update.
     """
-    agent.call("POST", f"/swarm-agent/v1/services/{quote(service, safe='')}/{action}")
+    client.post(join_path("/swarm-agent/v1/services", service, action))
     console.print(f"the update of {service} {'is paused' if action == 'pause' else 'continues'}")

@@ -10,8 +10,9 @@ from rich.console import Console
 from swarm_agent.model.network.encryption import LABEL, OFF, ON
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import set_labels
 
 PATH = "/swarm-agent/v1/encryption"
 POLL = 0.25  # seconds
@@ -35,7 +36,7 @@ def add_commands(commands: Commands) -> None:
     add_json(parser)
 
 
-def encryption(agent: Agent, console: Console, setting: str | None, timeout: int, as_json: bool) -> None:
+def encryption(client: Client, console: Console, setting: str | None, timeout: int, as_json: bool) -> None:
     """Show or change the encryption of all traffic between hosts: overlay networks, published ports and routes.
 
         swarm encryption          what each host does
@@ -44,17 +45,17 @@ def encryption(agent: Agent, console: Console, setting: str | None, timeout: int
 
     A change restarts no task and keeps open connections.
     """
-    report = _read(agent)
+    report = _read(client)
     if setting is not None:
         can_return, progress = _is_done(report, ON), None if as_json else console
         if report["Setting"] != setting:
-            agent.set_label(LABEL, setting)
-        report = _wait(agent, progress, setting, timeout, CLEAR_PATIENCE if can_return else timeout)
+            set_labels(client, {LABEL: setting})
+        report = _wait(client, progress, setting, timeout, CLEAR_PATIENCE if can_return else timeout)
         if report["Blocked"] and can_return:
-            agent.set_label(LABEL, ON)
-            after = _wait(agent, progress, ON, timeout, timeout)
+            set_labels(client, {LABEL: ON})
+            after = _wait(client, progress, ON, timeout, timeout)
             outcome = "is on again" if _is_done(after, ON) else f"is turning on again ({_obstacles(after)})"
-            raise CommandError(f"cannot turn encryption off, because {report['Blocked']}. Encryption {outcome}")
+            raise ClientError(f"cannot turn encryption off, because {report['Blocked']}. Encryption {outcome}")
     if as_json:
         console.print_json(data=report)
     else:
@@ -67,15 +68,15 @@ def encryption(agent: Agent, console: Console, setting: str | None, timeout: int
         for problem in report["Problems"]:
             console.print(f"  {problem}")
     if setting is not None and not _is_done(report, setting):
-        raise CommandError(
+        raise ClientError(
             f"encryption is not {setting} for all hosts after {timeout} s: {_obstacles(report)}. "
             "The cluster keeps the setting, and goes on when it can"
         )
 
 
-def show_encryption(agent: Agent, console: Console) -> None:
+def show_encryption(client: Client, console: Console) -> None:
     """The lines of `status`, which lists the problems itself. An older agent has none."""
-    if report := agent.optional(PATH):
+    if report := client.optional(PATH):
         _show(console, report)
 
 
@@ -89,23 +90,23 @@ def of_this_host(told: dict[str, Any] | None) -> str:
     return "; ".join(filter(None, [*parts, told.get("Problem")]))
 
 
-def _read(agent: Agent) -> dict[str, Any]:
+def _read(client: Client) -> dict[str, Any]:
     try:
-        return dict(agent.json(PATH))
-    except CommandError as error:
+        return dict(client.get(PATH))
+    except ClientError as error:
         if error.status == 404:
-            raise CommandError(
+            raise ClientError(
                 "this cluster's agent is too old to encrypt all traffic", remedy="run `swarm upgrade`"
             ) from None
         raise
 
 
-def _wait(agent: Agent, console: Console | None, setting: str, timeout: int, patience: float) -> dict[str, Any]:
+def _wait(client: Client, console: Console | None, setting: str, timeout: int, patience: float) -> dict[str, Any]:
     """The report when all hosts follow the setting, at the timeout, or when the same hosts were blocked for
     `patience` seconds."""
     began = told = changed = time.monotonic()
     blocked = ""
-    while not _is_done(report := _read(agent), setting) and time.monotonic() - began < timeout:
+    while not _is_done(report := _read(client), setting) and time.monotonic() - began < timeout:
         if report["Blocked"] != blocked:
             blocked, changed = report["Blocked"], time.monotonic()
         elif blocked and time.monotonic() - changed >= patience:

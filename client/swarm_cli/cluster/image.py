@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import time
 from typing import Any
-from urllib.parse import quote
 
 from rich.console import Console
 
@@ -24,8 +23,9 @@ from swarm_agent.model.levels import V0_6
 from swarm_agent.model.words import counted, size_text
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import set_labels
 
 ID = 12  # characters of an image's id that are shown
 
@@ -47,28 +47,28 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("state", choices=("on", "off"))
 
 
-def sharing(agent: Agent, console: Console, state: str) -> None:
-    agent.set_label(SHARING, "off" if state == "off" else "")
+def sharing(client: Client, console: Console, state: str) -> None:
+    set_labels(client, {SHARING: "off" if state == "off" else ""})
     console.print(f"image sharing is {state}")
 
 
-def ls(agent: Agent, console: Console, image: str, as_json: bool) -> None:
-    found = agent.json(f"/swarm-agent/v1/images?name={quote(image, safe='')}")
+def ls(client: Client, console: Console, image: str, as_json: bool) -> None:
+    found = client.get("/swarm-agent/v1/images", name=image)
     if as_json:
         console.print_json(data=found)
     else:
         console.print(hosts(found) if image else images(found))
 
 
-def copies(agent: Agent, console: Console, as_json: bool, without: str, wait: int) -> None:
+def copies(client: Client, console: Console, as_json: bool, without: str, wait: int) -> None:
     """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare of
     each, outside their engines."""
-    if (agent.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
+    if (client.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
         console.print("[]" if as_json else "The cluster keeps no spares until all its hosts are upgraded.")
         return
     deadline = time.monotonic() + wait
     while True:
-        found = agent.json(f"/swarm-agent/v1/images/copies?without={quote(without, safe='')}")
+        found = client.get("/swarm-agent/v1/images/copies", without=without)
         if time.monotonic() >= deadline or all(one["State"] not in ("checking", "copying") for one in found):
             break
         time.sleep(0.5)
@@ -78,7 +78,7 @@ def copies(agent: Agent, console: Console, as_json: bool, without: str, wait: in
         console.print(spares(found))
     for one in found if without else ():
         if one["Services"] and not one["Hosts"] and one["State"] != "checking":
-            raise CommandError(
+            raise ClientError(
                 f"only this host has {one['Reference']}, which {', '.join(one['Services'])} needs: {one['Reason']}"
             )
 
@@ -122,12 +122,12 @@ def images(found: list[dict[str, Any]]) -> TextTable:
     return table
 
 
-def push(agent: Agent, console: Console, image: str, nodes: list[str], source: str) -> None:
+def push(client: Client, console: Console, image: str, nodes: list[str], source: str) -> None:
     """Start the distribution and wait for all hosts to finish. The command fails if any host fails."""
     request = {"Reference": image, "Nodes": nodes, "Source": source, "Start": True}
     reported: dict[str, str] = {}
     while True:
-        outcome = agent.json("/swarm-agent/v1/images/push", request)["Outcome"]
+        outcome = client.post("/swarm-agent/v1/images/push", request)["Outcome"]
         for host, result in sorted(outcome.items()):
             if result and host not in reported:
                 reported[host] = result
@@ -138,9 +138,7 @@ def push(agent: Agent, console: Console, image: str, nodes: list[str], source: s
         time.sleep(0.5)
     failed = sorted(host for host, result in reported.items() if result != "done")
     if failed:
-        raise CommandError(
-            f"{len(failed)} of {counted(len(reported), 'host')} did not get {image}: {', '.join(failed)}"
-        )
+        raise ClientError(f"{len(failed)} of {counted(len(reported), 'host')} did not get {image}: {', '.join(failed)}")
 
 
 def short(image: str) -> str:

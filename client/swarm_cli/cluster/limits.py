@@ -7,8 +7,9 @@ from rich.console import Console
 from swarm_agent.model.limits import ADJUSTABLE, LABEL_PREFIX
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import set_labels
 
 _BY_NAME = {label.removeprefix(LABEL_PREFIX): limit for label, limit in ADJUSTABLE.items()}
 
@@ -20,7 +21,7 @@ def add_commands(commands: Commands) -> None:
     add_json(parser)
 
 
-def limits(agent: Agent, console: Console, name: str | None, number: str | None, as_json: bool) -> None:
+def limits(client: Client, console: Console, name: str | None, number: str | None, as_json: bool) -> None:
     """Show or change how many objects the cluster accepts. A lower limit removes nothing.
 
     swarm limits                    show the limits
@@ -28,10 +29,10 @@ def limits(agent: Agent, console: Console, name: str | None, number: str | None,
     swarm limits tasks default      undo the change
     """
     if number == "":
-        raise CommandError("the limit is empty", remedy="give a number, or default")
+        raise ClientError("the limit is empty", remedy="give a number, or default")
     if name is not None and number is not None:
-        agent.set_label(_BY_NAME[name].label, "" if number == "default" else number)
-    labels = agent.json("/swarm")["Spec"].get("Labels") or {}
+        set_labels(client, {_BY_NAME[name].label: "" if number == "default" else number})
+    labels = client.get("/swarm")["Spec"].get("Labels") or {}
     rows = [(known, limit.under(labels), limit.most) for known, limit in _BY_NAME.items() if name in (None, known)]
     if as_json:
         console.print_json(data=[dict(zip(("Name", "Limit", "Default"), row, strict=True)) for row in rows])

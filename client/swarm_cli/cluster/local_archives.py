@@ -1,4 +1,4 @@
-"""Reads a folder, a tar file or standard input as a tar stream, and writes such a stream back. Raises CommandError.
+"""Reads a folder, a tar file or standard input as a tar stream, and writes such a stream back. Raises ClientError.
 
 Python packs a folder, because the tar of macOS adds files of its own. The system's tar unpacks one, because Python
 before 3.11.4 lets an archive write anywhere.
@@ -19,7 +19,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any
 
-from .client import PIECE, CommandError
+from swarm_client.api.client import PIECE
+from swarm_client.api.errors import ClientError
 
 PIPE = "-"
 _COMPRESSIONS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ": "lzma"}
@@ -47,10 +48,10 @@ def read(source: str) -> Iterator[bytes]:
             return
         with open(sys.stdin.fileno() if source == PIPE else source, "rb", closefd=source != PIPE) as file:
             yield from _unpressed(file)
-    except CommandError:
+    except ClientError:
         raise
     except Exception as error:  # each compression has errors of its own
-        raise CommandError(f"cannot read {source}: {error}") from None
+        raise ClientError(f"cannot read {source}: {error}") from None
 
 
 def _unpressed(file: io.BufferedReader) -> Iterator[bytes]:
@@ -96,7 +97,7 @@ def _packed(folder: Path) -> Iterator[bytes]:
                     yield file.read(min(PIECE, entry.size - start))
             yield bytes(-entry.size % tarfile.BLOCKSIZE)
     if changed := dict(_survey(folder)).items() ^ before.items():
-        raise CommandError(f"{max(changed)[0]} has changed meanwhile; stop the program that writes there")
+        raise ClientError(f"{max(changed)[0]} has changed meanwhile; stop the program that writes there")
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 
@@ -108,13 +109,11 @@ def is_folder(target: str) -> bool:
 def check_target(target: str) -> None:
     """An export overwrites nothing."""
     if target == PIPE and sys.stdout.isatty():
-        raise CommandError("this would print to your terminal", remedy="use a pipe or a file")
+        raise ClientError("this would print to your terminal", remedy="use a pipe or a file")
     if target != PIPE and os.path.lexists(target):
-        raise CommandError(f"{target} exists", remedy="choose a new name")
+        raise ClientError(f"{target} exists", remedy="choose a new name")
     if Path(target).suffix in (".zst", ".zip"):
-        raise CommandError(
-            "cannot write such an archive", remedy=f"use one of {', '.join(_SUFFIXES)}, or - with a pipe"
-        )
+        raise ClientError("cannot write such an archive", remedy=f"use one of {', '.join(_SUFFIXES)}, or - with a pipe")
 
 
 def write(target: str, pieces: Iterable[bytes]) -> None:
@@ -130,7 +129,7 @@ def write(target: str, pieces: Iterable[bytes]) -> None:
             check_target(target)
             Path(hidden, path.name).rename(path)
     except OSError as error:
-        raise CommandError(f"cannot write {target}: {error.strerror}") from None
+        raise ClientError(f"cannot write {target}: {error.strerror}") from None
 
 
 def _save(path: Path, pieces: Iterable[bytes]) -> None:
@@ -148,4 +147,4 @@ def _unpack(path: Path, pieces: Iterable[bytes]) -> None:
         with contextlib.suppress(BrokenPipeError), tar.stdin:  # tar says why
             tar.stdin.writelines(pieces)
     if tar.returncode:
-        raise CommandError("tar could not write all files; export to a .tar file instead")
+        raise ClientError("tar could not write all files; export to a .tar file instead")

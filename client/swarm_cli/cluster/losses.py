@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from typing import Any
-from urllib.parse import quote, urlencode
 
 from rich.console import Console
 
 from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.words import one_line
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError, Kind
 
 _STYLES = {"bad": "red", "warning": "yellow", "ok": ""}
 _LONGEST = 2000
+PATH = "/swarm-agent/v1/losses"
 ALL = "all"
 
 
-def show_losses(agent: Agent, console: Console, hosts: list[str], as_json: bool) -> None:
+def show_losses(client: Client, console: Console, hosts: list[str], as_json: bool) -> None:
     """Without hosts, show each that is up."""
-    report = _ask(agent, hosts)
+    report = _ask(client, hosts)
     if as_json:
         console.print_json(data=report)
         return
@@ -39,25 +39,25 @@ def show_losses(agent: Agent, console: Console, hosts: list[str], as_json: bool)
         console.print(f"After this loss, run (see {DISASTERS_PAGE}):")
         for command in commands:
             console.print(f"  {one_line(command, _LONGEST)}")
-    for node_id in _named_all(agent) if hosts == [ALL] else ():
+    for node_id in _named_all(client) if hosts == [ALL] else ():
         console.print(f"For the host that is named all, run `swarm explain --lose {node_id}`.")
 
 
-def _ask(agent: Agent, hosts: list[str]) -> Any:
+def _ask(client: Client, hosts: list[str]) -> Any:
     if hosts != [ALL] and len(hosts) < 2:
-        return agent.json(f"/swarm-agent/v1/losses/{quote(''.join(hosts), safe='')}".rstrip("/"))
-    if hosts != [ALL] and ALL in hosts and not _named_all(agent):
-        raise CommandError("`all` stands for every host, so name no other with it")
+        return client.get(join_path(PATH, hosts[0]) if any(hosts) else PATH)
+    if hosts != [ALL] and ALL in hosts and not _named_all(client):
+        raise ClientError("`all` stands for every host, so name no other with it")
     query = {"all": "1"} if hosts == [ALL] else {"nodes": ",".join(hosts)}
     try:
-        return agent.json(f"/swarm-agent/v1/joint-loss?{urlencode(query)}")
-    except CommandError as error:
-        if error.status == 404 and "page not found" in str(error):
-            raise CommandError(
+        return client.get("/swarm-agent/v1/joint-loss", **query)
+    except ClientError as error:
+        if error.kind == Kind.UNKNOWN_ROUTE:
+            raise ClientError(
                 "this manager predicts the loss of only one host at a time", remedy="upgrade it to 0.7"
             ) from None
         raise
 
 
-def _named_all(agent: Agent) -> list[str]:
-    return [node["ID"] for node in agent.json("/nodes") if node["Description"].get("Hostname") == ALL]
+def _named_all(client: Client) -> list[str]:
+    return [node["ID"] for node in client.get("/nodes") if node["Description"].get("Hostname") == ALL]

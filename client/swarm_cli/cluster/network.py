@@ -7,7 +7,6 @@ import ipaddress
 import time
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import quote
 
 from dnslib import QTYPE, RR, DNSError, DNSRecord
 from rich.console import Console
@@ -16,8 +15,9 @@ from swarm_agent.identity.settings import SettingsError, load
 from swarm_agent.model.words import counted
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_verb
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
-from .client import Agent, CommandError
 from .encryption import of_this_host
 
 RATES = ("packets_sent", "packets_received", "bytes_sent", "bytes_received", "probes")
@@ -46,7 +46,7 @@ def add_commands(commands: Commands) -> None:
 # --- members ----------------------------------------------------------------------------------------------------------
 
 
-def members(agent: Agent, console: Console, explain: str | None, json: bool, seconds: float) -> None:
+def members(client: Client, console: Console, explain: str | None, json: bool, seconds: float) -> None:
     """Show which hosts are alive according to this host's gossip, and why.
 
         swarm members                      all members, their rows, and this host's health
@@ -59,11 +59,11 @@ def members(agent: Agent, console: Console, explain: str | None, json: bool, sec
     """
     if explain is not None:
         if not explain.strip():
-            raise CommandError("--explain needs a node or a task: an id, an id prefix, or a node's name")
-        for line in agent.json(f"/swarm-agent/v1/explain?term={quote(explain.strip())}")["Lines"]:
+            raise ClientError("--explain needs a node or a task: an id, an id prefix, or a node's name")
+        for line in client.get("/swarm-agent/v1/explain", term=explain.strip())["Lines"]:
             console.print(line)
         return
-    view = agent.json("/swarm-agent/v1/members")
+    view = client.get("/swarm-agent/v1/members")
     if json:
         console.print_json(data=view)
         return
@@ -71,10 +71,10 @@ def members(agent: Agent, console: Console, explain: str | None, json: bool, sec
     if seconds > 0:
         before, began = view["Counters"], time.monotonic()
         time.sleep(seconds)
-        view = agent.json("/swarm-agent/v1/members")
+        view = client.get("/swarm-agent/v1/members")
         rates = rates_between(before, view["Counters"], time.monotonic() - began)
     console.print(summary(view, rates))
-    console.print(members_table(view["Members"], hostnames(agent)))
+    console.print(members_table(view["Members"], hostnames(client)))
 
 
 def rates_between(before: Mapping[str, int], after: Mapping[str, int], seconds: float) -> dict[str, float]:
@@ -82,11 +82,11 @@ def rates_between(before: Mapping[str, int], after: Mapping[str, int], seconds: 
     return {name: (after.get(name, 0) - before.get(name, 0)) / seconds for name in RATES}
 
 
-def hostnames(agent: Agent) -> dict[str, str]:
+def hostnames(client: Client) -> dict[str, str]:
     """Host names by node id. Empty on a worker, because only managers know them."""
     try:
-        return {node["ID"]: node["Description"].get("Hostname", "") for node in agent.json("/nodes")}
-    except CommandError:
+        return {node["ID"]: node["Description"].get("Hostname", "") for node in client.get("/nodes")}
+    except ClientError:
         return {}
 
 
@@ -156,7 +156,7 @@ def notes(member: Mapping[str, Any]) -> str:
 # --- dns --------------------------------------------------------------------------------------------------------------
 
 
-def dns(agent: Agent, console: Console, name: str, type: str) -> None:
+def dns(client: Client, console: Console, name: str, type: str) -> None:
     """Resolve a cluster name with the agent's DNS server on this host.
 
         swarmctl dns web                     the name on every network that has it
@@ -169,25 +169,25 @@ def dns(agent: Agent, console: Console, name: str, type: str) -> None:
     try:
         port = load().dns_port
     except SettingsError as error:
-        raise CommandError(str(error)) from None
+        raise ClientError(str(error)) from None
     if not port:
-        raise CommandError("cannot look up names on this host: dns_port is 0 in the agent's settings")
-    names, kind = questions(agent, name, type)
+        raise ClientError("cannot look up names on this host: dns_port is 0 in the agent's settings")
+    names, kind = questions(client, name, type)
     records = [record for one in names for record in ask(one, kind, port)]
     if not records:
-        raise CommandError(f"no {kind} record of {name} on this host's networks")
+        raise ClientError(f"no {kind} record of {name} on this host's networks")
     table = TextTable("NAME", "TYPE", "TTL", "DATA")
     for one in records:
         table.add_row(str(one.rname).rstrip("."), QTYPE[one.rtype], str(one.ttl), str(one.rdata))
     console.print(table)
 
 
-def questions(agent: Agent, text: str, kind: str) -> tuple[list[str], str]:
+def questions(client: Client, text: str, kind: str) -> tuple[list[str], str]:
     """The full names and the record type to query. An IP address becomes a PTR query. A name that does not end with a
     network is queried on every network."""
     with contextlib.suppress(ValueError):
         return [ipaddress.ip_address(text).reverse_pointer], "PTR"
-    name, listed = text.rstrip("."), agent.json("/networks")
+    name, listed = text.rstrip("."), client.get("/networks")
     networks = sorted(one["Name"] for one in listed if one.get("Scope") == "swarm" and not one.get("Ingress"))
     if kind == "PTR" or any(name.lower().endswith(f".{network.lower()}") for network in networks):
         return [name], kind
@@ -195,12 +195,12 @@ def questions(agent: Agent, text: str, kind: str) -> tuple[list[str], str]:
 
 
 def ask(name: str, kind: str, port: int) -> list[RR]:
-    """The records of one full name; none when it does not exist. Raises CommandError when the agent does not answer."""
+    """The records of one full name; none when it does not exist. Raises ClientError when the agent does not answer."""
     try:
         packet = DNSRecord.question(name, kind).send(DNS_SERVER, port, tcp=True, timeout=DNS_TIMEOUT)
         return list(DNSRecord.parse(packet).rr)
     except (OSError, DNSError) as error:
-        raise CommandError(
+        raise ClientError(
             f"no answer from {DNS_SERVER} port {port}: {error}; is this host in a cluster, and the agent running?"
         ) from None
 
@@ -208,7 +208,7 @@ def ask(name: str, kind: str, port: int) -> list[RR]:
 # --- mesh -------------------------------------------------------------------------------------------------------------
 
 
-def mesh(agent: Agent, console: Console, what: str, json: bool) -> None:
+def mesh(client: Client, console: Console, what: str, json: bool) -> None:
     """Show every published port and VIP that this host balances, with the tasks behind it.
 
         swarm mesh                all
@@ -219,10 +219,10 @@ def mesh(agent: Agent, console: Console, what: str, json: bool) -> None:
     A "draining" task keeps its connections and gets no new ones: it is stopping, or not ready yet.
     An "unreached" task is behind a broken path, and gets new connections only if no other task can.
     """
-    report = agent.json("/swarm-agent/v1/mesh")
+    report = client.get("/swarm-agent/v1/mesh")
     shown = [item for item in report["frontends"] if matches(item, what)]
     if what and not shown:
-        raise CommandError(f"this host balances no published port, VIP or service {what}")
+        raise ClientError(f"this host balances no published port, VIP or service {what}")
     if json:
         console.print_json(data={**report, "frontends": shown})
         return

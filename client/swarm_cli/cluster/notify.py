@@ -15,8 +15,9 @@ from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import AFTER, NAME, SECRET, read_addresses
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import set_labels
 
 PATH = "/swarm-agent/v1/notifications"
 _OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
@@ -33,7 +34,7 @@ def add_commands(commands: Commands) -> None:
     add_verb(actions, "off", turn_off, "send no more notifications")
 
 
-def set_addresses(agent: Agent, console: Console, file: str, after: str | None, name: str | None) -> None:
+def set_addresses(client: Client, console: Console, file: str, after: str | None, name: str | None) -> None:
     """Store the addresses as a secret, and send the cluster's problems to them.
 
     mailtos://USER:PASSWORD@smtp.example.com?from=cluster@example.com&to=team@example.com
@@ -44,48 +45,48 @@ def set_addresses(agent: Agent, console: Console, file: str, after: str | None, 
         data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
         addresses = read_addresses(data.decode(errors="replace"))
     except OSError as error:  # without the name, which may be an address
-        raise CommandError(f"cannot read the file with the addresses: {error.strerror}") from None
+        raise ClientError(f"cannot read the file with the addresses: {error.strerror}") from None
     except ValueError as error:
-        raise CommandError(f"{file}: {error}") from None
+        raise ClientError(f"{file}: {error}") from None
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
-    if agent.json("/swarm-agent/v1/level").get("Cluster", 0) < V0_6:  # an older leader would store and ignore them
-        raise CommandError(f"notifications need feature level {V0_6}", remedy="upgrade all hosts")
+    if client.get("/swarm-agent/v1/level").get("Cluster", 0) < V0_6:  # an older leader would store and ignore them
+        raise ClientError(f"notifications need feature level {V0_6}", remedy="upgrade all hosts")
     secret = f"notify-{secrets.token_hex(6)}"
-    agent.call("POST", "/secrets/create", {"Name": secret, "Data": base64.b64encode(data).decode()})
-    _switch(agent, {**labels, SECRET: secret})
+    client.post("/secrets/create", {"Name": secret, "Data": base64.b64encode(data).decode()})
+    _switch(client, {**labels, SECRET: secret})
     console.print(f"notifications go to {', '.join(one.name for one in addresses)}; try them with `swarm notify test`")
 
 
-def turn_off(agent: Agent, console: Console) -> None:
+def turn_off(client: Client, console: Console) -> None:
     """Send no more messages and no heartbeat."""
-    _switch(agent, {SECRET: ""})
+    _switch(client, {SECRET: ""})
     console.print("notifications are off")
 
 
-def _switch(agent: Agent, labels: dict[str, str]) -> None:
+def _switch(client: Client, labels: dict[str, str]) -> None:
     """Set the labels, and remove the secret of this command that is left over."""
-    former, unused = (agent.json("/swarm")["Spec"].get("Labels") or {}).get(SECRET, ""), labels[SECRET]
+    former, unused = (client.get("/swarm")["Spec"].get("Labels") or {}).get(SECRET, ""), labels[SECRET]
     try:
-        agent.set_labels(labels)
+        set_labels(client, labels)
         unused = former
     finally:
         if _OWN_SECRET.fullmatch(unused):
-            with contextlib.suppress(CommandError):  # the cluster refuses while it is in use
-                agent.call("DELETE", f"/secrets/{unused}")
+            with contextlib.suppress(ClientError):  # the cluster refuses while it is in use
+                client.delete(f"/secrets/{unused}")
 
 
-def send_test(agent: Agent, console: Console) -> None:
+def send_test(client: Client, console: Console) -> None:
     """Let the leader send a message to each receiver, and a heartbeat. Fails if one is not accepted."""
-    results = agent.json(f"{PATH}/test", {})
+    results = client.post(f"{PATH}/test", {})
     for one in results:
         console.print(f"{one['Name']}: {one['Error'] or 'sent'}")
     if failed := [one["Name"] for one in results if one["Error"]]:
-        raise CommandError(f"the test did not reach {', '.join(failed)}")
+        raise ClientError(f"the test did not reach {', '.join(failed)}")
 
 
-def list_receivers(agent: Agent, console: Console, as_json: bool) -> None:
+def list_receivers(client: Client, console: Console, as_json: bool) -> None:
     """List each receiver with its open problems and its last error. The addresses stay secret."""
-    receivers, table = agent.json(PATH), TextTable("RECEIVER", "OPEN", "ERROR")
+    receivers, table = client.get(PATH), TextTable("RECEIVER", "OPEN", "ERROR")
     for one in receivers:
         table.add_row(one["Name"], str(one["Open"]), one["Error"])
     if as_json:

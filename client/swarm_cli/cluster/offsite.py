@@ -23,9 +23,10 @@ from swarm_agent.model.backup.offsite import MAX_SECRET, PATH, read_address
 from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
 from . import backup_jobs as jobs
-from .client import Agent, CommandError
 
 Json = dict[str, Any]
 
@@ -58,7 +59,9 @@ def _file_name(text: str) -> Path:
     return Path(text)
 
 
-def set_repository(agent: Agent, console: Console, repository: str, keys_file: str, password_file: Path | None) -> None:
+def set_repository(
+    client: Client, console: Console, repository: str, keys_file: str, password_file: Path | None
+) -> None:
     """Test the repository, store it with its keys, and wait for the first copy. It turns state backups on.
 
     For S3, the keys file has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…. For SFTP, it has a private
@@ -66,26 +69,26 @@ def set_repository(agent: Agent, console: Console, repository: str, keys_file: s
     try:
         read_address(repository)
     except ValueError as error:
-        raise CommandError(str(error)) from None
+        raise ClientError(str(error)) from None
     request = {"Repository": repository, "Keys": _text_of(keys_file)}
-    if not _read(agent)["PasswordSecret"]:
-        password_file = password_file or Path.home() / f"swarm-state-{agent.json('/swarm')['ID'][:12]}.key"
+    if not _read(client)["PasswordSecret"]:
+        password_file = password_file or Path.home() / f"swarm-state-{client.get('/swarm')['ID'][:12]}.key"
         if not password_file.exists():
             _write_password(password_file)
             console.print(f"A new password for the state backups is in {password_file}.")
     if password_file is not None:
         request["Password"] = _text_of(str(password_file))
-    is_changed = agent.json(PATH, request)["Changed"]
-    found = _read(agent)
+    is_changed = client.post(PATH, request)["Changed"]
+    found = _read(client)
     _print_what_to_keep(console, found, password_file)
     if not is_changed and not found["Paused"]:
-        agent.json(f"{PATH}/sync", {})
-    _finish(agent, console)
+        client.post(f"{PATH}/sync", {})
+    _finish(client, console)
 
 
 def _text_of(name: str) -> str:
     if not name:
-        raise CommandError("the name of the keys file is empty")
+        raise ClientError("the name of the keys file is empty")
     try:
         if name == "-":
             content = sys.stdin.buffer.read(MAX_SECRET + 1)
@@ -94,11 +97,11 @@ def _text_of(name: str) -> str:
                 content = file.read(MAX_SECRET + 1)
         text = content.decode()
     except OSError as error:
-        raise CommandError(f"cannot read {name}: {error.strerror}") from None
+        raise ClientError(f"cannot read {name}: {error.strerror}") from None
     except UnicodeDecodeError:
-        raise CommandError(f"{name} is not text") from None
+        raise ClientError(f"{name} is not text") from None
     if not text.strip() or len(content) > MAX_SECRET:
-        raise CommandError(f"{'the input' if name == '-' else name} must have between 1 and {MAX_SECRET} bytes of text")
+        raise ClientError(f"{'the input' if name == '-' else name} must have between 1 and {MAX_SECRET} bytes of text")
     return text
 
 
@@ -110,7 +113,7 @@ def _write_password(path: Path) -> None:
             file.flush()
             os.fsync(file.fileno())
     except OSError as error:
-        raise CommandError(
+        raise ClientError(
             f"cannot write {path}: {error.strerror}", remedy="name another file with --password-file"
         ) from None
 
@@ -128,68 +131,68 @@ def _print_what_to_keep(console: Console, found: Json, password_file: Path | Non
     console.print(f"  {restore}")
 
 
-def status(agent: Agent, console: Console, as_json: bool) -> None:
+def status(client: Client, console: Console, as_json: bool) -> None:
     """Show the newest off-site backup of the state and of each volume. It fails if the copy is off, late or failed."""
-    found = _read(agent)
+    found = _read(client)
     if as_json:
         console.print(json.dumps(found, indent=2))
     elif not found["Repository"]:
-        raise CommandError("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
+        raise ClientError("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
     else:
         _show(console, found)
 
 
-def sync(agent: Agent, console: Console, init: bool) -> None:
+def sync(client: Client, console: Console, init: bool) -> None:
     """Make a state backup, copy all backups that are missing, and check the repositories. It backs up no volume."""
-    _read(agent)
-    agent.json(f"{PATH}/sync", {"Init": init})
-    _finish(agent, console)
+    _read(client)
+    client.post(f"{PATH}/sync", {"Init": init})
+    _finish(client, console)
 
 
-def resume(agent: Agent, console: Console) -> None:
+def resume(client: Client, console: Console) -> None:
     """Make this cluster the one that writes to the repository. The cluster that it was restored from must be gone."""
-    _read(agent)
-    agent.json(f"{PATH}/sync", {"Resume": True})
-    _finish(agent, console)
+    _read(client)
+    client.post(f"{PATH}/sync", {"Resume": True})
+    _finish(client, console)
 
 
-def off(agent: Agent, console: Console) -> None:
+def off(client: Client, console: Console) -> None:
     """Make no more copies, and forget the keys. The repository keeps what it has, and state backups stay on."""
-    if repository := _read(agent)["Repository"]:
-        agent.call("DELETE", PATH)
+    if repository := _read(client)["Repository"]:
+        client.delete(PATH)
     console.print(f"The off-site copy is off.{f' {repository} keeps its backups.' if repository else ''}")
 
 
-def _read(agent: Agent) -> Json:
+def _read(client: Client) -> Json:
     try:
-        return dict(agent.json(PATH))
-    except CommandError as error:
+        return dict(client.get(PATH))
+    except ClientError as error:
         if error.status == 404:
-            raise CommandError("an off-site copy needs release 0.7", remedy="upgrade the agents") from None
+            raise ClientError("an off-site copy needs release 0.7", remedy="upgrade the agents") from None
         raise
 
 
-def _finish(agent: Agent, console: Console) -> None:
-    found = _wait(agent, console)
+def _finish(client: Client, console: Console) -> None:
+    found = _wait(client, console)
     _show(console, found)
     if behind := [_name(it) for it in found["Copies"] if it["State"] == "copying"]:
-        raise CommandError(f"the off-site copy still lacks {', '.join(behind)}", remedy="see swarm offsite status")
+        raise ClientError(f"the off-site copy still lacks {', '.join(behind)}", remedy="see swarm offsite status")
     if not found["Paused"]:
         console.print("The off-site copy is in step.")
 
 
-def _wait(agent: Agent, console: Console) -> Json:
+def _wait(client: Client, console: Console) -> Json:
     """The status when all results have come. The volumes wait for the state, so its failure ends the wait."""
     told, answered = set[str](), time.monotonic()
     while True:
         try:
-            found, answered = _read(agent), time.monotonic()
-        except CommandError as error:
+            found, answered = _read(client), time.monotonic()
+        except ClientError as error:
             if time.monotonic() > answered + jobs.PATIENCE:
-                raise CommandError(f"{error}; the copy goes on, see swarm offsite status") from None
+                raise ClientError(f"{error.text}; the copy goes on, see swarm offsite status") from None
         else:
             if not found["Repository"]:
-                raise CommandError("the off-site copy was turned off meanwhile")
+                raise ClientError("the off-site copy was turned off meanwhile")
             of_state = found["Copies"][0]
             if not any(it["Busy"] for it in found["Copies"]) or (of_state.get("Problem") and not of_state["Busy"]):
                 return found
@@ -204,7 +207,7 @@ def _name(copy: Json) -> str:
 
 
 def _show(console: Console, found: Json) -> None:
-    """Raises CommandError if a copy has a problem."""
+    """Raises ClientError if a copy has a problem."""
     console.print(f"Off-site copy in {found['Repository']}")
     table = TextTable("NAME", "STATE", "NEWEST KNOWN BACKUP" if found["Paused"] else "NEWEST BACKUP THERE")
     for copy in found["Copies"]:
@@ -224,4 +227,4 @@ def _show(console: Console, found: Json) -> None:
         console.print("The copy is paused after a restore. If the former cluster is gone for good, run:")
         console.print("  swarm offsite resume")
     if problems := [f"{_name(it)}: {it['Problem']}" for it in found["Copies"] if it.get("Problem")]:
-        raise CommandError("\n".join(["the off-site copy is not in step", *problems]))
+        raise ClientError("\n".join(["the off-site copy is not in step", *problems]))

@@ -9,8 +9,8 @@ from rich.console import Console
 
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.words import counted, headed
-
-from .client import Agent, CommandError, NoAnswer
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError, NoAnswer
 
 WARNING, ERROR = "warning", "error"
 
@@ -24,15 +24,15 @@ class ProblemList:
     level: int = 0
 
 
-def read_problems(agent: Agent) -> ProblemList:
+def read_problems(client: Client) -> ProblemList:
     """Only a manager knows them all. Raises NoAnswer."""
-    overlaps = [_of_overlap(overlap) for overlap in agent.optional("/swarm-agent/v1/overlaps") or ()]
+    overlaps = [_of_overlap(overlap) for overlap in client.optional("/swarm-agent/v1/overlaps") or ()]
     try:
-        summary = agent.json("/swarm-agent/v1/ui/summary")
+        summary = client.get("/swarm-agent/v1/ui/summary")
     except NoAnswer:
         raise
-    except CommandError as error:
-        why = "this agent is too old to list them" if error.status == 404 else str(error)
+    except ClientError as error:
+        why = "this agent is too old to list them" if error.status == 404 else error.text
         return ProblemList(overlaps, unknown=why)
     problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not _is_error(problem))
     return ProblemList(problems, level=summary.get("level", 0))
@@ -64,9 +64,9 @@ def show_problems(found: ProblemList, console: Console) -> None:
 
 
 def require_none(found: ProblemList, least: str) -> None:
-    """Raise CommandError if there is a problem of this severity or worse, or if that is unknown."""
+    """Raise ClientError if there is a problem of this severity or worse, or if that is unknown."""
     count = sum(least == WARNING or _is_error(problem) for problem in found.problems)
     if count:
-        raise CommandError(f"the cluster has {counted(count, 'problem')}")
+        raise ClientError(f"the cluster has {counted(count, 'problem')}")
     if found.unknown:
-        raise CommandError(f"the cluster's problems are unknown: {found.unknown}")
+        raise ClientError(f"the cluster's problems are unknown: {found.unknown}")

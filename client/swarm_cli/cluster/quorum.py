@@ -9,18 +9,18 @@ from rich.console import Console
 
 from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
 from swarm_agent.model.words import counted
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
 PATH = "/swarm-agent/v1/quorum"
 ELECTION = 3.0  # seconds that the managers may need to replace a leader
 POLL = 0.25  # seconds
 
 
-def without_leader(agent: Agent) -> dict[str, Any] | None:
+def without_leader(client: Client) -> dict[str, Any] | None:
     """This host's report if it is a manager that finds no leader; otherwise None. Raises NoAnswer."""
     deadline = time.monotonic() + ELECTION
-    while (report := agent.optional(PATH)) and report.get("Nodes") and not report["HasLeader"]:
+    while (report := client.optional(PATH)) and report.get("Nodes") and not report["HasLeader"]:
         if report.get("Leaderless", 0) >= ELECTION or time.monotonic() >= deadline:
             return dict(report)
         time.sleep(POLL)
@@ -28,7 +28,7 @@ def without_leader(agent: Agent) -> dict[str, Any] | None:
 
 
 def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:
-    """Show what this manager knows, and raise CommandError with the way out."""
+    """Show what this manager knows, and raise ClientError with the way out."""
     managers = sorted((node for node in report["Nodes"] if node["Votes"]), key=lambda node: node["Hostname"])
     if not as_json:
         console.print(f"this host: {report['State']}")
@@ -38,6 +38,6 @@ def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:
         for node in managers:
             own = " (this host)" if node["ID"] == report["NodeID"] else ""
             console.print(f"  {node['Hostname']} at {node['Addr']}{own}")
-    raise CommandError(
+    raise ClientError(
         f"The swarm does not have a leader. Running tasks go on. Start the other managers if you can. {WAY_TO_QUORUM}"
     )

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from urllib.parse import quote
-
 from rich.console import Console
 
 from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.words import counted
 from swarm_cli.verbs import Commands, add_verb
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError
 
 from . import backup_jobs as jobs
 from .backup_jobs import Json
-from .client import Agent, CommandError
+from .console import ask_consent
 from .volume_tasks import await_tasks
 from .volume_watch import settled
 
@@ -25,7 +25,7 @@ def add_commands(actions: Commands) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask")
 
 
-def recover(agent: Agent, console: Console, lost: str, node: str, empty: bool, yes: bool) -> None:
+def recover(client: Client, console: Console, lost: str, node: str, empty: bool, yes: bool) -> None:
     """Restore all volumes of a host that is lost for good on other hosts, and start their tasks there.
 
     It asks every place that could have a backup, and takes the newest.
@@ -33,9 +33,9 @@ def recover(agent: Agent, console: Console, lost: str, node: str, empty: bool, y
     With --empty, a volume whose backup is a command's output gets it in a second volume, NAME-dump-ID.
     Run the command again if it was interrupted or left volumes behind. It waits until the tasks run.
     """
-    owned = _read_plan(agent, lost, node)
-    problems = _search(agent, console, owned)
-    plan = [_decided(entry, problems.get(entry["Volume"], ""), empty) for entry in _still_lost(agent, lost, node)]
+    owned = _read_plan(client, lost, node)
+    problems = _search(client, console, owned)
+    plan = [_decided(entry, problems.get(entry["Volume"], ""), empty) for entry in _still_lost(client, lost, node)]
     if not owned and not plan:
         console.print(f"{lost} owns no volume")
         return
@@ -47,51 +47,51 @@ def recover(agent: Agent, console: Console, lost: str, node: str, empty: bool, y
     possible = [entry for entry in plan if not entry.get("Problem")]
     if possible:
         console.print(f"All later changes are lost. {lost} must be switched off: if it is only cut off, its tasks run.")
-        jobs.ask_consent(f"Recover {counted(len(possible), 'volume')}?", given=yes)
+        ask_consent(f"Recover {counted(len(possible), 'volume')}?", given=yes)
     for entry in possible:
         try:
-            _carry_out(agent, console, lost, entry)
-        except CommandError as error:
-            entry["Problem"] = str(error)
-            console.print(f"{entry['Volume']}: not recovered: {error}")
+            _carry_out(client, console, lost, entry)
+        except ClientError as error:
+            entry["Problem"] = error.text
+            console.print(f"{entry['Volume']}: not recovered: {error.text}")
     if left := [entry["Volume"] for entry in plan if entry.get("Problem")]:
         _advise_empty(console, lost, plan)
         count = f"{len(left)} of {counted(len(plan), 'volume')}"
-        raise CommandError(f"{count} not recovered: {', '.join(left)}", remedy=f"see {DISASTERS_PAGE}")
+        raise ClientError(f"{count} not recovered: {', '.join(left)}", remedy=f"see {DISASTERS_PAGE}")
     done = "the volumes have new owners"
     if missing := [text for entry in plan for text in entry.get("MissingImages", ())]:
-        raise CommandError(f"{done}, but {'; '.join(dict.fromkeys(missing))}")
-    await_tasks(agent, console, sorted({entry["Volume"] for entry in (*owned, *plan)}), done)
+        raise ClientError(f"{done}, but {'; '.join(dict.fromkeys(missing))}")
+    await_tasks(client, console, sorted({entry["Volume"] for entry in (*owned, *plan)}), done)
 
 
-def _read_plan(agent: Agent, lost: str, node: str = "") -> list[Json]:
-    return list(agent.json(f"/swarm-agent/v1/recovery/{quote(lost, safe='')}?node={quote(node, safe='')}"))
+def _read_plan(client: Client, lost: str, node: str = "") -> list[Json]:
+    return list(client.get(join_path("/swarm-agent/v1/recovery", lost), node=node))
 
 
-def _still_lost(agent: Agent, lost: str, node: str) -> list[Json]:
+def _still_lost(client: Client, lost: str, node: str) -> list[Json]:
     """The restore of an interrupted run may have ended meanwhile, and with it the last trace of a removed node."""
     try:
-        return _read_plan(agent, lost, node)
-    except CommandError as error:
+        return _read_plan(client, lost, node)
+    except ClientError as error:
         if error.status != 404:
             raise
         return []
 
 
-def _search(agent: Agent, console: Console, plan: list[Json]) -> dict[str, str]:
+def _search(client: Client, console: Console, plan: list[Json]) -> dict[str, str]:
     """Let the cluster look for the backups of all volumes at once. Returns the failures by volume."""
     started, problems = {}, {}
     for entry in (it for it in plan if it["Configured"]):
         name = entry["Volume"]
         try:
-            started[name] = jobs.start(agent, console, name, "backups/refresh", {"Node": entry["NodeID"]})["Job"]
-        except CommandError as error:
-            problems[name] = str(error)
+            started[name] = jobs.start(client, console, name, "backups/refresh", {"Node": entry["NodeID"]})["Job"]
+        except ClientError as error:
+            problems[name] = error.text
     for name, job in started.items():
         try:
-            problems[name] = jobs.wait(agent, console, name, job).get("Error", "")
-        except CommandError as error:
-            problems[name] = str(error)
+            problems[name] = jobs.wait(client, console, name, job).get("Error", "")
+        except ClientError as error:
+            problems[name] = error.text
     return problems
 
 
@@ -133,31 +133,31 @@ def _intent(entry: Json) -> str:
     return f"starts EMPTY on {entry['Hostname']}{beside}"
 
 
-def _check_still_lost(agent: Agent, lost: str, entry: Json) -> None:
+def _check_still_lost(client: Client, lost: str, entry: Json) -> None:
     """The consent holds only for the data of a host that is still lost."""
-    generations = {it["Volume"]: it["Generation"] for it in _read_plan(agent, lost)}
+    generations = {it["Volume"]: it["Generation"] for it in _read_plan(client, lost)}
     if generations.get(entry["Volume"]) != entry["Generation"]:
-        raise CommandError("it has changed meanwhile")
+        raise ClientError("it has changed meanwhile")
 
 
-def _carry_out(agent: Agent, console: Console, lost: str, entry: Json) -> None:
+def _carry_out(client: Client, console: Console, lost: str, entry: Json) -> None:
     name, host, snapshot = entry["Volume"], entry["Hostname"], entry.get("Snapshot")
-    _check_still_lost(agent, lost, entry)
+    _check_still_lost(client, lost, entry)
     if entry.get("Intact"):
-        adopted = agent.json(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Generation": entry["Generation"]})
-        settled(agent, name, adopted["Generation"])
+        adopted = client.post(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Generation": entry["Generation"]})
+        settled(client, name, adopted["Generation"])
         console.print(f"{name}: recovered on {host}")
         return
     if snapshot is not None:
         request = {"Snapshot": snapshot["ID"], "Node": entry["NodeID"]}
         if not snapshot["Dump"]:
-            jobs.run(agent, console, name, "restore", {**request, "ReplaceGeneration": entry["Generation"]})
+            jobs.run(client, console, name, "restore", {**request, "ReplaceGeneration": entry["Generation"]})
             console.print(f"{name}: recovered on {host}")
             return
-        if _dump_volume(entry) not in [volume["Name"] for volume in agent.json("/swarm-agent/v1/volumes")]:
-            jobs.run(agent, console, name, "restore", {**request, "To": _dump_volume(entry)})
-            _check_still_lost(agent, lost, entry)
-    adopted = agent.json(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Empty": True, "Force": True})
-    settled(agent, name, adopted["Generation"])
+        if _dump_volume(entry) not in [volume["Name"] for volume in client.get("/swarm-agent/v1/volumes")]:
+            jobs.run(client, console, name, "restore", {**request, "To": _dump_volume(entry)})
+            _check_still_lost(client, lost, entry)
+    adopted = client.post(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Empty": True, "Force": True})
+    settled(client, name, adopted["Generation"])
     advice = f"; load the file `dump` of volume {_dump_volume(entry)}, unless replicas refill it" if snapshot else ""
     console.print(f"{name}: starts empty on {host}{advice}")

@@ -15,7 +15,6 @@ from __future__ import annotations
 import contextlib
 import time
 from pathlib import Path
-from urllib.parse import quote
 
 import msgspec
 from rich.console import Console
@@ -26,8 +25,8 @@ from swarm_agent.model.routing.route_api import RouteList, RouterStatus, RouteSt
 from swarm_agent.model.routing.router_settings import RouterSettings
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError
 
 PATH = "/swarm-agent/v1/routes"
 POLL = 0.25  # seconds
@@ -46,18 +45,18 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("changes", metavar="SETTING=VALUE", nargs="*", help="a value of @FILE is read from that file")
 
 
-def _fetch(agent: Agent, name: str = "") -> RouteList:
+def _fetch(client: Client, name: str = "") -> RouteList:
     """All routers, and the routes of a name or service. An empty name means all."""
-    found = msgspec.json.decode(agent.call("GET", PATH), type=RouteList)
+    found = msgspec.convert(client.get(PATH), RouteList)
     chosen = [route for route in found.routes if not name or name.lower() in (route.host, route.service_name.lower())]
     if name and not chosen:
-        raise CommandError(f"there is no route for {name}", remedy=f"give a service the label {routes.HOST}")
+        raise ClientError(f"there is no route for {name}", remedy=f"give a service the label {routes.HOST}")
     return RouteList(chosen, found.routers, [] if name else found.own_proxies, found.floating)
 
 
-def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:
+def ls(client: Client, console: Console, name: str, as_json: bool) -> None:
     """List the names and routers, and say what does not work. With NAME, the command fails unless it is ready."""
-    found = _fetch(agent, name)
+    found = _fetch(client, name)
     if as_json:
         console.out(msgspec.json.format(msgspec.json.encode(found)).decode())
     else:
@@ -73,7 +72,7 @@ def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         if notes := dict.fromkeys(floating + proxies + problems + warnings):
             console.print("", *notes, sep="\n")
     if name and any(route.state != "ready" for route in found.routes):
-        raise CommandError(f"{name} is not ready")
+        raise ClientError(f"{name} is not ready")
 
 
 def _route_table(found: list[RouteStatus]) -> TextTable:
@@ -103,25 +102,25 @@ def _router_table(found: list[RouterStatus]) -> TextTable:
     return table
 
 
-def renew(agent: Agent, console: Console, name: str, timeout: int) -> None:
+def renew(client: Client, console: Console, name: str, timeout: int) -> None:
     """Get a new certificate with a new key now, and wait until the routers serve it. This also ends the back-off after
     a failed order. Let's Encrypt allows 5 failures per name and hour, and 5 certificates per name and week."""
-    old = _fetch(agent, name).routes[0].certificate.id
-    agent.call("POST", f"{PATH}/{quote(name, safe='*')}/renew")
+    old = _fetch(client, name).routes[0].certificate.id
+    client.post(join_path(PATH, name, "renew"))
     deadline = time.monotonic() + timeout
     while True:
-        found = _fetch(agent, name)
+        found = _fetch(client, name)
         new = found.routes[0].certificate
         behind = [router for router in found.routers if router.state in ("updating", "failing")]
         if new.id == old and new.error:
-            raise CommandError(f"no new certificate for {name}: {new.error}")
+            raise ClientError(f"no new certificate for {name}: {new.error}")
         if new.id != old and not behind:
             break
         if time.monotonic() >= deadline:
             hosts = ", ".join(f"{router.hostname} ({router.error or router.state})" for router in behind)
             what = "there is no new certificate yet" if new.id == old else f"the new one is not served by {hosts}"
             reasons = "".join(f"; {text}" for text in (*found.routes[0].problems, *found.routes[0].warnings))
-            raise CommandError(f"after {timeout} s {what}{reasons}; the leader goes on, see: swarm route ls {name}")
+            raise ClientError(f"after {timeout} s {what}{reasons}; the leader goes on, see: swarm route ls {name}")
         time.sleep(POLL)
     console.print(f"{name} has a new certificate from {new.issuer}, valid until {new.not_after}")
     for router in found.routers:
@@ -129,24 +128,24 @@ def renew(agent: Agent, console: Console, name: str, timeout: int) -> None:
             console.print(f"warning: router {router.hostname} is down; it gets the certificate when it returns")
 
 
-def ca(agent: Agent, console: Console) -> None:
+def ca(client: Client, console: Console) -> None:
     """Print the root certificate of the local CA. It can sign only reserved names, such as shop.test."""
-    console.out(agent.json(f"{PATH}/ca")["Certificate"], end="")
+    console.out(client.get(f"{PATH}/ca")["Certificate"], end="")
 
 
-def set_(agent: Agent, console: Console, changes: list[str]) -> None:
+def set_(client: Client, console: Console, changes: list[str]) -> None:
     """Show the routers' settings, after changing those that are given. They are labels of the cluster."""
-    swarm = agent.json("/swarm")
+    swarm = client.get("/swarm")
     labels = dict(swarm["Spec"].get("Labels") or {})
     for label, value in map(_change, changes):
         if value:
             labels[label] = value
         elif labels.pop(label, None) is None and label not in router_settings.CLUSTER_LABELS:
-            raise CommandError(
+            raise ClientError(
                 f"there is no setting {label.removeprefix(http_labels.PREFIX)}", remedy="see: swarm route set"
             )
     if changes:
-        agent.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", {**swarm["Spec"], "Labels": labels})
+        client.post("/swarm/update", {**swarm["Spec"], "Labels": labels}, version=swarm["Version"]["Index"])
     table = TextTable("SETTING", "VALUE")
     for label, (field, _) in router_settings.CLUSTER_LABELS.items():
         table.add_row(
@@ -162,13 +161,13 @@ def _change(text: str) -> tuple[str, str]:
     """The label and the value that an argument stands for."""
     setting, equals, value = text.partition("=")
     if not equals:
-        raise CommandError(f"{text!r} has no value", remedy="write SETTING=VALUE, or SETTING= for the default")
+        raise ClientError(f"{text!r} has no value", remedy="write SETTING=VALUE, or SETTING= for the default")
     if value.startswith("@"):
         try:
             if not (value := Path(value[1:]).read_text(errors="replace").strip()):
-                raise CommandError(f"{setting}: the file is empty")
+                raise ClientError(f"{setting}: the file is empty")
         except OSError as error:
-            raise CommandError(f"cannot read {error.filename}: {error.strerror}") from None
+            raise ClientError(f"cannot read {error.filename}: {error.strerror}") from None
     return http_labels.PREFIX + setting.removeprefix(http_labels.PREFIX), value
 
 

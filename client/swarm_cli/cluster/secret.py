@@ -23,8 +23,8 @@ from swarm_agent.model import limits
 from swarm_agent.model.service.depends_on import STACK
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
 Json = dict[str, Any]
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
@@ -42,19 +42,19 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--force", action="store_true", help="also one that existing backups may need")
 
 
-def create(agent: Agent, console: Console, name: str, file: str) -> None:
+def create(client: Client, console: Console, name: str, file: str) -> None:
     """Store the bytes of a file or a pipe as they are. At a terminal, it asks for one line and does not show it."""
-    for secret in (it for it in agent.json("/secrets") if it["Spec"]["Name"].lower() == name.lower()):
+    for secret in (it for it in client.get("/secrets") if it["Spec"]["Name"].lower() == name.lower()):
         remedy = f"create another name, put that into the label or setting, deploy, and run `swarm secret rm {name}`"
-        raise CommandError(
+        raise ClientError(
             f"secret {name} exists, and a secret never changes", remedy=_IN_PROJECT if _stack_of(secret) else remedy
         )
     data = _read(name, file)
     if not data.strip():
-        raise CommandError("the value is empty", remedy="check the file or the command that should give it")
+        raise ClientError("the value is empty", remedy="check the file or the command that should give it")
     if len(data) > limits.SECRET_DATA.most:
-        raise CommandError(f"a secret may have up to {limits.SECRET_DATA.most} bytes")
-    agent.call("POST", "/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
+        raise ClientError(f"a secret may have up to {limits.SECRET_DATA.most} bytes")
+    client.post("/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
     console.print(f"secret {name} is created")
 
 
@@ -72,7 +72,7 @@ def _read(name: str, file: str) -> bytes:
     except EOFError:
         return b""
     except OSError as error:  # the argument may be the value, so the message leaves it out
-        raise CommandError(
+        raise ClientError(
             f"cannot read the file: {error.strerror}", remedy="name a file, or pipe the value; it is never an argument"
         ) from None
 
@@ -81,13 +81,13 @@ def _ask(name: str) -> bytes:
     """Nobody can read a secret back, so a typo would stay hidden."""
     value = getpass.getpass(f"Value of {name}: ")
     if getpass.getpass("Once more: ") != value:
-        raise CommandError("the two values differ; nothing was stored")
+        raise ClientError("the two values differ; nothing was stored")
     return value.encode()
 
 
-def ls(agent: Agent, console: Console, as_json: bool) -> None:
+def ls(client: Client, console: Console, as_json: bool) -> None:
     """List the secrets, with the services, settings and backups that use them."""
-    rows = _rows(agent)
+    rows = _rows(client)
     if as_json:
         console.print_json(data=rows)
         return
@@ -98,11 +98,11 @@ def ls(agent: Agent, console: Console, as_json: bool) -> None:
     console.print(table)
 
 
-def _rows(agent: Agent) -> list[Json]:
-    services, cluster = agent.json("/services"), agent.json("/swarm")["Spec"]
-    volumes = agent.json("/swarm-agent/v1/volumes")
+def _rows(client: Client) -> list[Json]:
+    services, cluster = client.get("/services"), client.get("/swarm")["Spec"]
+    volumes = client.get("/swarm-agent/v1/volumes")
     rows = []
-    for secret in sorted(agent.json("/secrets"), key=lambda it: it["Spec"]["Name"]):
+    for secret in sorted(client.get("/secrets"), key=lambda it: it["Spec"]["Name"]):
         name = secret["Spec"]["Name"]
         users = sorted(it["Spec"]["Name"] for it in services if _mounts(it["Spec"], name) or _naming(it["Spec"], name))
         rows.append(
@@ -132,20 +132,20 @@ def _naming(spec: Json, name: str) -> list[str]:
     return found
 
 
-def rm(agent: Agent, console: Console, names: list[str], force: bool) -> None:
+def rm(client: Client, console: Console, names: list[str], force: bool) -> None:
     """Remove secrets. Their values cannot be read back, so keep a backup's password elsewhere first."""
-    known = {row["Name"]: row for row in _rows(agent)}
+    known = {row["Name"]: row for row in _rows(client)}
     for name in names:
         if name not in known:
-            raise CommandError(f"there is no secret {name}", remedy="see `swarm secret ls`")
+            raise ClientError(f"there is no secret {name}", remedy="see `swarm secret ls`")
         if users := known[name]["UsedBy"]:
             remedy = _IN_PROJECT if known[name]["Stack"] else "give them another one first"
-            raise CommandError(f"secret {name} is in use by {', '.join(users)}", remedy=remedy)
+            raise ClientError(f"secret {name} is in use by {', '.join(users)}", remedy=remedy)
         if known[name]["Opens"] and not force:
-            raise CommandError(
+            raise ClientError(
                 f"secret {name} may be all that opens the backups of {', '.join(known[name]['Opens'])}",
                 remedy="if you have its value elsewhere, or need those backups no more, add --force",
             )
     for name in dict.fromkeys(names):
-        agent.call("DELETE", f"/secrets/{known[name]['ID']}")
+        client.delete(f"/secrets/{known[name]['ID']}")
         console.print(f"secret {name} is removed")

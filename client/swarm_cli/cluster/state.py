@@ -18,10 +18,11 @@ from swarm_agent.model.backup.backup_labels import KEEP, KEYS, PASSWORD, REPOSIT
 from swarm_agent.model.backup.backups import STATE, STATE_KEEP, STATE_SCHEDULE
 from swarm_agent.model.errors import ClusterError
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
 from . import backup as volume_backups
 from . import backup_jobs as jobs
-from .client import Agent, CommandError
 from .state_file import VARIABLE, add_actions, inspect, secret_of, show
 
 PLAN = "/swarm-agent/v1/state-backups"
@@ -55,41 +56,41 @@ def add_commands(commands: Commands) -> None:
 
 
 def set_plan(
-    agent: Agent, console: Console, repository: str, password: str, keys: str | None, schedule: str, keep: str
+    client: Client, console: Console, repository: str, password: str, keys: str | None, schedule: str, keep: str
 ) -> None:
     """Set all options of the state backups, and make one backup to show that they work."""
     labels = {REPOSITORY: repository, PASSWORD: password, KEYS: keys, SCHEDULE: schedule, KEEP: keep}
-    agent.json(PLAN, {"Labels": {name: text for name, text in labels.items() if text is not None}})
+    client.post(PLAN, {"Labels": {name: text for name, text in labels.items() if text is not None}})
     console.print(f"State backups are on. Keep a copy of secret {password} outside the cluster.")
-    backup(agent, console, init=False, cancel=False)
+    backup(client, console, init=False, cancel=False)
 
 
-def off(agent: Agent, console: Console) -> None:
+def off(client: Client, console: Console) -> None:
     """Make no more state backups. The existing ones stay in their repository."""
-    agent.json(PLAN, {"Labels": {}})
+    client.post(PLAN, {"Labels": {}})
     console.print("State backups are off.")
 
 
-def backup(agent: Agent, console: Console, init: bool, cancel: bool) -> None:
+def backup(client: Client, console: Console, init: bool, cancel: bool) -> None:
     """Make a state backup now. It goes on if you interrupt this command."""
-    volume_backups.backup(agent, console, STATE, init, cancel)
+    volume_backups.backup(client, console, STATE, init, cancel)
 
 
-def backups(agent: Agent, console: Console, as_json: bool) -> None:
+def backups(client: Client, console: Console, as_json: bool) -> None:
     """List the state backups, newest first."""
-    volume_backups.backups(agent, console, STATE, as_json)
+    volume_backups.backups(client, console, STATE, as_json)
 
 
-def pack(agent: Agent, console: Console, file: Path) -> None:
+def pack(client: Client, console: Console, file: Path) -> None:
     """Put this host's copy of the repository `cluster` into a file for `state fetch`. It needs no password.
 
     A host without a copy writes no file."""
     from swarm_agent.backups import state_files  # only hosts can import it
 
     try:
-        found = state_files.pack(Path(agent.json("/info")["DockerRootDir"]), file)
+        found = state_files.pack(Path(client.get("/info")["DockerRootDir"]), file)
     except OSError as error:
-        raise CommandError(f"{error.filename or file}: {error.strerror}") from None
+        raise ClientError(f"{error.filename or file}: {error.strerror}") from None
     console.print(f"The state backups are in {file}." if found else "This host keeps no state backups.")
 
 
@@ -104,7 +105,7 @@ def fetch(
         keys = access_file.read_bytes() if access_file else b""
         found, _newest, unread = state_files.fetch(sources, password, keys, wanted, file)
     except (ClusterError, OSError) as error:
-        raise CommandError(str(error)) from None
+        raise ClientError(str(error)) from None
     for text in unread:
         console.print(f"Warning: {text}")
     console.print(f"State backup {found.id[: jobs.ID]} is {jobs.age(found.time)} old.")
@@ -125,6 +126,6 @@ def contents(console: Console, source: str, wanted: str, key_file: Path | None, 
             found = state_files.fetch([place], password, keys, wanted, Path(file.name))
             view = state_backup.load(Path(file.name), password).view
     except (ClusterError, OSError, ValueError) as error:
-        raise CommandError(str(error)) from None
+        raise ClientError(str(error)) from None
     answer = {"Snapshot": found.snapshot, "Newest": found.newest, "Contents": state_contents.read(view, place, keys)}
     console.print(msgspec.json.format(msgspec.json.encode(answer)).decode())

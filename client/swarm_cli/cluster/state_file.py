@@ -15,8 +15,8 @@ from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
 VARIABLE = "SWARMCTL_PASSPHRASE"
 
@@ -37,19 +37,19 @@ def add_actions(actions: Commands) -> None:
         restoring.add_argument(f"--{name}-addr", default="", help="same as for `docker swarm init`")
 
 
-def save(agent: Agent, console: Console, file: Path, key_file: Path | None) -> None:
+def save(client: Client, console: Console, file: Path, key_file: Path | None) -> None:
     """Download a state backup to a temporary file, verify it, and rename it."""
     secret = secret_of(key_file, confirm=True)
     partial = file.with_name(file.name + ".partial")
     try:
         with os.fdopen(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as output:
-            output.writelines(agent.stream("POST", "/swarm-agent/v1/snapshot", {"Secret": b64encode(secret).decode()}))
+            output.writelines(client.stream("POST", "/swarm-agent/v1/snapshot", {"Secret": b64encode(secret).decode()}))
             output.flush()
             os.fsync(output.fileno())
         head, counts = inspect(partial, secret)
         partial.replace(file)
     except OSError as error:
-        raise CommandError(f"{error.filename or file}: {error.strerror}") from None
+        raise ClientError(f"{error.filename or file}: {error.strerror}") from None
     finally:
         partial.unlink(missing_ok=True)
     show(file, head, counts, console)
@@ -62,7 +62,7 @@ def check(console: Console, file: Path, key_file: Path | None) -> None:
 
 
 def restore(
-    agent: Agent,
+    client: Client,
     console: Console,
     file: Path,
     key_file: Path | None,
@@ -82,22 +82,22 @@ def restore(
             "AdvertiseAddr": advertise_addr,
             "DataPathAddr": data_path_addr,
         }
-        node_id = agent.json("/swarm-agent/v1/restore", request)
+        node_id = client.post("/swarm-agent/v1/restore", request)
     console.print(f"The cluster is restored; this node ({node_id}) is its only manager.")
     console.print("To add other hosts, get a token with `docker swarm join-token`.")
 
 
 def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:
-    """Decrypt and decode a whole file. Returns its header and the object counts by kind. Raises CommandError."""
+    """Decrypt and decode a whole file. Returns its header and the object counts by kind. Raises ClientError."""
     try:
         with path.open("rb") as file:
             head, parts = read(file, secret)
             store = Store()
             store.install(store.load(parts))
     except OSError as error:
-        raise CommandError(f"{path}: {error.strerror}") from None
+        raise ClientError(f"{path}: {error.strerror}") from None
     except (ArchiveError, SnapshotError) as error:
-        raise CommandError(f"{path}: {error}") from None
+        raise ClientError(f"{path}: {error}") from None
     return head, store.counts()
 
 
@@ -113,18 +113,18 @@ def show(path: Path, head: ArchiveHead, counts: dict[str, int], console: Console
 
 
 def secret_of(key_file: Path | None, *, confirm: bool = False) -> bytes:
-    """The secret from the key file, the environment or the terminal. Raises CommandError."""
+    """The secret from the key file, the environment or the terminal. Raises ClientError."""
     if key_file is not None:
         try:
             return key_file.read_bytes().strip()
         except OSError as error:
-            raise CommandError(f"{key_file}: {error.strerror}") from None
+            raise ClientError(f"{key_file}: {error.strerror}") from None
     if VARIABLE in os.environ:
         return os.environ[VARIABLE].encode()
     try:
         secret = getpass.getpass("Passphrase of the state backup: ")
         if confirm and getpass.getpass("Again: ") != secret:
-            raise CommandError("the two passphrases differ")
+            raise ClientError("the two passphrases differ")
     except EOFError:
-        raise CommandError(f"no passphrase: use --key-file or ${VARIABLE}") from None
+        raise ClientError(f"no passphrase: use --key-file or ${VARIABLE}") from None
     return secret.encode()

@@ -24,8 +24,9 @@ from rich.live import Live
 from rich.text import Text
 
 from swarm_cli.verbs import Commands, add_verb
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError, NoAnswer
 
-from .client import Agent, CommandError, NoAnswer
 from .screen import State, apply, plain, screen
 
 STATE = "/swarm-agent/v1/ui/state"
@@ -43,20 +44,20 @@ def add_commands(commands: Commands) -> None:
     add_verb(commands, "top", top, "show the cluster live: what is wrong, hosts with their tasks, services")
 
 
-def top(agent: Agent, console: Console) -> None:
+def top(client: Client, console: Console) -> None:
     """Show what needs attention and why, the hosts with their tasks, and the services. Run it on a manager.
 
     swarm top                live view; press q or Ctrl-C to quit
     swarm top | less         the current state as plain text
     """
-    state = agent.json(STATE)
+    state = client.get(STATE)
     if not console.is_terminal or console.is_dumb_terminal:
         for line in plain(state, time.time_ns()):
             console.print(line)
         return
     events: Events = SimpleQueue()
     signal.signal(signal.SIGWINCH, lambda *_: events.put(("resize", None)))
-    Thread(target=follow, args=(Agent(agent.path, READ_TIMEOUT), events), daemon=True).start()
+    Thread(target=follow, args=(client.with_timeout(READ_TIMEOUT), events), daemon=True).start()
     with (
         contextlib.suppress(KeyboardInterrupt),
         keys(events),
@@ -84,19 +85,19 @@ def show(state: State, events: Events, display: Live) -> None:
                     return
 
 
-def follow(agent: Agent, events: Events) -> None:
+def follow(client: Client, events: Events) -> None:
     """Pass on the agent's server-sent events. After an error, reconnect; the new stream starts with the full state."""
     while True:
         error, rest = STALE, b""
         try:
-            for piece in agent.stream("GET", STREAM):
+            for piece in client.stream("GET", STREAM):
                 *messages, rest = (rest + piece).split(b"\n\n")
                 for message in messages:
                     kind, _, data = message.removeprefix(b"event: ").partition(b"\ndata: ")
                     if data:  # a keep-alive comment has none
                         events.put((kind.decode(), json.loads(data)))
-        except CommandError as failure:
-            error = STALE if isinstance(failure, NoAnswer) else str(failure)
+        except ClientError as failure:
+            error = STALE if isinstance(failure, NoAnswer) else failure.text
         events.put(("error", error))
         time.sleep(RETRY)
 

@@ -7,7 +7,6 @@ import hashlib
 import secrets
 import time
 from pathlib import Path
-from urllib.parse import quote
 
 from rich.console import Console
 
@@ -15,8 +14,8 @@ from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.times import rfc3339
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-
-from .client import Agent, CommandError
+from swarm_client.api.client import Client, join_path
+from swarm_client.api.errors import ClientError
 
 PORT = 7080
 TOKENS = "/swarm-agent/v1/page-tokens"
@@ -40,7 +39,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def ui(
-    agent: Agent,
+    client: Client,
     console: Console,
     port: int,
     view: bool,
@@ -60,21 +59,21 @@ def ui(
     """
     certificate = (cert, key) if cert and key and listen else None
     if (cert or key) and certificate is None:
-        raise CommandError("use --cert, --key and --listen together")
-    swarm = agent.json("/info")["Swarm"]
+        raise ClientError("use --cert, --key and --listen together")
+    swarm = client.get("/info")["Swarm"]
     if not swarm.get("ControlAvailable") and not listen:  # with --listen, serve anyway: it may be promoted
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
-        raise CommandError(worker_error(managers) if managers else "this host is in no cluster")
+        raise ClientError(worker_error(managers) if managers else "this host is in no cluster")
     from swarm_agent.gateway import run as gateway  # imports a web server, which no other command needs
 
     try:
         if listen:
-            asyncio.run(gateway.serve_all(agent.path, listen, certificate, say=console.print))
+            asyncio.run(gateway.serve_all(Path(client.path), listen, certificate, say=console.print))
         else:
-            asyncio.run(gateway.serve_one_person(agent.path, port, view=view, say=console.print, browse=browse))
+            asyncio.run(gateway.serve_one_person(Path(client.path), port, view=view, say=console.print, browse=browse))
     except (OSError, ValueError) as error:
         where = listen or f"127.0.0.1:{port}"
-        raise CommandError(f"cannot serve the page at {where}: {error}") from None
+        raise ClientError(f"cannot serve the page at {where}: {error}") from None
 
 
 def worker_error(managers: list[str]) -> str:
@@ -84,28 +83,28 @@ def worker_error(managers: list[str]) -> str:
     return f"only managers can show the cluster. Run this on your own computer:\n{tunnel}{others}"
 
 
-def create_token(agent: Agent, console: Console, name: str, role: str, expires: str) -> None:
+def create_token(client: Client, console: Console, name: str, role: str, expires: str) -> None:
     """Create a token. Only its hash leaves this command."""
     try:
         life = read_duration(expires)
     except ValueError as error:
-        raise CommandError(f"--expires: {error}") from None
+        raise ClientError(f"--expires: {error}") from None
     text = secrets.token_urlsafe(24)
     digest = hashlib.sha256(text.encode()).hexdigest()
     expires_at = rfc3339(time.time_ns() + life) if life else ""
-    agent.json(TOKENS, {"Name": name, "Role": role, "Hash": digest, "ExpiresAt": expires_at})
+    client.post(TOKENS, {"Name": name, "Role": role, "Hash": digest, "ExpiresAt": expires_at})
     console.print(text)
 
 
-def list_tokens(agent: Agent, console: Console, as_json: bool) -> None:
+def list_tokens(client: Client, console: Console, as_json: bool) -> None:
     if as_json:
-        console.print_json(data=[{key: it[key] for key in it if key != "Hash"} for it in agent.json(TOKENS)])
+        console.print_json(data=[{key: it[key] for key in it if key != "Hash"} for it in client.get(TOKENS)])
         return
     table = TextTable("NAME", "ROLE", "CREATED", "EXPIRES")
-    for token in agent.json(TOKENS):
+    for token in client.get(TOKENS):
         table.add_row(token["Name"], token["Role"], token["CreatedAt"][:10], token.get("ExpiresAt", "never")[:10])
     console.print(table)
 
 
-def remove_token(agent: Agent, name: str) -> None:
-    agent.call("DELETE", f"{TOKENS}/{quote(name, safe='')}")
+def remove_token(client: Client, name: str) -> None:
+    client.delete(join_path(TOKENS, name))

@@ -11,6 +11,7 @@ The label swarm.volumes=managed makes the named volumes of a service managed.
 
 from __future__ import annotations
 
+import json
 import time
 
 import msgspec
@@ -24,9 +25,11 @@ from swarm_agent.model.volume.volumes import VolumeState
 from swarm_agent.model.words import size_text
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import set_labels
 
 from . import backup, backup_jobs, transfer, verify, volume_safety
-from .client import Agent, CommandError
 from .volume_tasks import await_tasks
 from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
 
@@ -75,14 +78,14 @@ def add_commands(commands: Commands) -> None:
 # --- showing ---------------------------------------------------------------------------------------------------------
 
 
-def ls(agent: Agent, console: Console, as_json: bool) -> None:
+def ls(client: Client, console: Console, as_json: bool) -> None:
     """List the managed volumes. Below the table are their problems, and the services that have left data behind."""
-    answer = agent.call("GET", PATH)
+    answer = client.get(PATH)
     if as_json:
-        console.print(msgspec.json.format(answer).decode())
+        console.print(json.dumps(answer, indent=2, ensure_ascii=False))
         return
-    volumes = msgspec.json.decode(answer, type=list[VolumeInfo])
-    warnings = msgspec.json.decode(agent.call("GET", "/swarm-agent/v1/volume-warnings"), type=list[DataWarning])
+    volumes = msgspec.convert(answer, list[VolumeInfo])
+    warnings = msgspec.convert(client.get("/swarm-agent/v1/volume-warnings"), list[DataWarning])
     further = volume_safety.columns(volumes)
     table = TextTable("NAME", "OWNER", "SIZE", "STATE", "USED BY", "LAST BACKUP", *further)
     for it in volumes:
@@ -97,10 +100,10 @@ def ls(agent: Agent, console: Console, as_json: bool) -> None:
         console.print(f"warning: {text}")
 
 
-def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
-    answer = agent.call("GET", path_of(name))
+def inspect(client: Client, console: Console, name: str, as_json: bool) -> None:
+    answer = client.get(path_of(name))
     if as_json:
-        console.print(msgspec.json.format(answer).decode())
+        console.print(json.dumps(answer, indent=2, ensure_ascii=False))
         return
     it, table = read_info(answer), TextTable()
     last = it.last_move
@@ -161,61 +164,61 @@ def _progress(move: MoveInfo) -> str:
 # --- changing --------------------------------------------------------------------------------------------------------
 
 
-def move(agent: Agent, console: Console, name: str, node: str, cancel: bool, detach: bool) -> None:
+def move(client: Client, console: Console, name: str, node: str, cancel: bool, detach: bool) -> None:
     """Move a volume while both hosts are up. Its tasks run during the first copy, and stop for the last one.
     Volumes that share a task with it move too. The command returns when the tasks run again.
     The move goes on if you interrupt it."""
     if cancel:
-        kept = read_info(agent.call("DELETE", f"{path_of(name)}/move"))
+        kept = read_info(client.delete(f"{path_of(name)}/move"))
         console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
         if not detach:
-            await_tasks(agent, console, [it.name for it in _moved_with(agent, kept)], "the move is cancelled")
+            await_tasks(client, console, [it.name for it in _moved_with(client, kept)], "the move is cancelled")
         return
-    volume = read_info(agent.call("POST", f"{path_of(name)}/move", {"Node": node}))
+    volume = read_info(client.post(f"{path_of(name)}/move", {"Node": node}))
     if volume.move is None:
         console.print(f"volume {name} is already on {volume.hostname}")
         if volume.state == VolumeState.ARRIVING and not detach:
-            _await_arrival(agent, console, volume)
+            _await_arrival(client, console, volume)
         return
     console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
     if volume.move_warning:
         console.print(f"warning: {volume.move_warning}")
     if not detach:
-        _watch_move(agent, console, name, volume.move)
-        _await_arrival(agent, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
+        _watch_move(client, console, name, volume.move)
+        _await_arrival(client, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
 
 
-def _await_arrival(agent: Agent, console: Console, volume: VolumeInfo) -> None:
+def _await_arrival(client: Client, console: Console, volume: VolumeInfo) -> None:
     """Wait for this generation of the volume, for the other volumes of its last move, and for their tasks."""
-    done = f"volume {volume.name} is on {settled(agent, volume.name, volume.generation).hostname}"
-    group = _moved_with(agent, volume)
+    done = f"volume {volume.name} is on {settled(client, volume.name, volume.generation).hostname}"
+    group = _moved_with(client, volume)
     for other in (it for it in group if it.state == VolumeState.ARRIVING):
-        settled(agent, other.name, other.generation)
+        settled(client, other.name, other.generation)
     for other in (it for it in group if it.name != volume.name):
         console.print(f"volume {other.name} has moved too, because volumes that share a task stay together")
     console.print(done)
     for it in (it for it in group if it.backup_warning):
         console.print(f"warning: volume {it.name}: {it.backup_warning}")
-    await_tasks(agent, console, [it.name for it in group], done)
+    await_tasks(client, console, [it.name for it in group], done)
 
 
-def _moved_with(agent: Agent, volume: VolumeInfo) -> list[VolumeInfo]:
+def _moved_with(client: Client, volume: VolumeInfo) -> list[VolumeInfo]:
     """The volume, and the others of its last move."""
     move_id = volume.last_move.id if volume.last_move is not None else None
-    volumes = msgspec.json.decode(agent.call("GET", PATH), type=list[VolumeInfo])
+    volumes = msgspec.convert(client.get(PATH), list[VolumeInfo])
     return [it for it in volumes if it.name == volume.name or (it.last_move is not None and it.last_move.id == move_id)]
 
 
-def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) -> None:
-    """Print the progress until the commit. Raises CommandError if the move fails."""
+def _watch_move(client: Client, console: Console, name: str, started: MoveInfo) -> None:
+    """Print the progress until the commit. Raises ClientError if the move fails."""
     shown, shown_at = started, time.monotonic()
-    for volume in follow(agent, name):
+    for volume in follow(client, name):
         if volume is None or volume.move is None or volume.move.id != started.id:
             last = volume.last_move if volume is not None else None
             if last is None or last.id != started.id:
-                raise CommandError("another change followed the move", remedy=f"see: swarm volume inspect {name}")
+                raise ClientError("another change followed the move", remedy=f"see: swarm volume inspect {name}")
             if last.error:
-                raise CommandError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
+                raise ClientError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
             return
         now = time.monotonic()
         if volume.move.phase != shown.phase or (volume.move != shown and now - shown_at >= PROGRESS_EVERY):
@@ -223,50 +226,50 @@ def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) ->
             console.print(_progress(shown))
 
 
-def adopt(agent: Agent, console: Console, name: str, node: str, copy: str, empty: bool, force: bool) -> None:
+def adopt(client: Client, console: Console, name: str, node: str, copy: str, empty: bool, force: bool) -> None:
     """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
     owner has left and joined again, to accept a changed disk, or to go back to an old copy.
     No data is deleted. The command returns when the tasks run."""
     request = {"Node": node, "Copy": copy, "Empty": empty, "Force": force}
-    adopted = read_info(agent.call("POST", f"{path_of(name)}/adopt", request))
-    done = f"volume {name} is on {settled(agent, name, adopted.generation).hostname}"
+    adopted = read_info(client.post(f"{path_of(name)}/adopt", request))
+    done = f"volume {name} is on {settled(client, name, adopted.generation).hostname}"
     console.print(done)
-    await_tasks(agent, console, [name], done)
+    await_tasks(client, console, [name], done)
 
 
-def rm(agent: Agent, console: Console, names: list[str]) -> None:
+def rm(client: Client, console: Console, names: list[str]) -> None:
     """Delete volumes with their data and the old copies of their moves. Backups and other copies stay."""
     for name in names:
-        backups = agent.optional(f"{path_of(name)}/backups") or {}
-        _remove(agent, name, "")
+        backups = client.optional(f"{path_of(name)}/backups") or {}
+        _remove(client, name, None)
         console.print(f"volume {name} is deleted")
         for copy in backups.get("Copies", ()):
             console.print(f"  its backups stay in {backup_jobs.place(copy)}")
 
 
-def release(agent: Agent, console: Console, names: list[str]) -> None:
+def release(client: Client, console: Console, names: list[str]) -> None:
     """Turn managed volumes into plain ones on their hosts. Their tasks may then start on other hosts, without them."""
     for name in names:
-        _remove(agent, name, "?keep_data=1")
+        _remove(client, name, 1)
         console.print(f"volume {name} is no longer managed")
 
 
-def _remove(agent: Agent, name: str, query: str) -> None:
-    agent.call("DELETE", path_of(name) + query)
+def _remove(client: Client, name: str, keep_data: int | None) -> None:
+    client.delete(path_of(name), keep_data=keep_data)
     deadline = time.monotonic() + PATIENCE
-    for volume in follow(agent, name):
+    for volume in follow(client, name):
         if volume is None or volume.state not in (VolumeState.REMOVING, VolumeState.RELEASING):
             return
         if time.monotonic() > deadline:
             problem = volume.problem or f"the hosts have not yet removed volume {name}"
-            raise CommandError(f"{problem}; they keep trying")
+            raise ClientError(f"{problem}; they keep trying")
 
 
-def settings(agent: Agent, console: Console, default: str | None, keep_old: str | None) -> None:
+def settings(client: Client, console: Console, default: str | None, keep_old: str | None) -> None:
     """With --default managed, a new service gets the label if it has one replica, or a volume for each slot."""
     for label, value in ((KEEP_OLD, keep_old), (LABEL, "" if default == LOCAL else default)):
         if value is not None:
-            agent.set_label(label, value)
-    labels = agent.json("/swarm")["Spec"].get("Labels") or {}
+            set_labels(client, {label: value})
+    labels = client.get("/swarm")["Spec"].get("Labels") or {}
     console.print(f"default: {labels.get(LABEL, LOCAL)}")
     console.print(f"keep-old: {labels.get(KEEP_OLD, '7d')}")

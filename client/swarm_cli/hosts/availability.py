@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from swarm_cli.output import Output
-from swarm_client.api.client import SOCKET, ApiError, Client, ClientError
+from swarm_client.api.client import SOCKET, Client
+from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.operations import availability, readiness
 from swarm_client.operations.availability import Json
 from swarm_client.resources import volumes

@@ -10,7 +10,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 
 from .server import Server
 

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.rules import router_vrrp
 from swarm_client.transport import clusters
 from swarm_client.transport.clusters import Cluster

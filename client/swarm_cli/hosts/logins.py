@@ -14,7 +14,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarm_client.api.client import SOCKET, ClientError
+from swarm_client.api.client import SOCKET
+from swarm_client.api.errors import ClientError
 
 from .server import Server
 

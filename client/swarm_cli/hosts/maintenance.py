@@ -6,7 +6,7 @@ import argparse
 
 from swarm_agent import __version__
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.rules.hosts import manager_warning
 from swarm_client.transport import clusters
 

@@ -16,7 +16,7 @@ from typing import Any, TextIO
 
 from swarm_agent import __version__
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport import clusters
 from swarm_client.transport.clusters import Cluster
 from swarm_client.transport.target import find_target, uses_key

@@ -7,7 +7,7 @@ import re
 import subprocess
 
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 
 from .listing import show_nodes
 from .operation import chosen, operate

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 
 from .report import Report, Result, in_own_terms
 

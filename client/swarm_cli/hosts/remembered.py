@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport import clusters
 from swarm_client.transport.target import find_target
 

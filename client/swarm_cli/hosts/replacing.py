@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport import clusters
 
 from . import host_keys, inventory, joining

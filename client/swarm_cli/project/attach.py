@@ -22,10 +22,10 @@ import tty
 from collections.abc import Callable, Iterator
 
 from swarm_cli.arguments import positive
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
+from swarm_client.transport.streams import PIECE, STDOUT, Stream, open_stream
 
 from .spool import spooled
-from .streams import PIECE, STDOUT, Stream, open_stream
 
 LOST = "the connection to the task was lost, so the command's input or output may be incomplete"
 

@@ -13,14 +13,14 @@ from typing import IO
 from swarm_agent.model.words import size_text
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError, Kind
 from swarm_client.compose.builds import Build
 from swarm_client.compose.translation import Translation
 from swarm_client.deploy.data.project_folders import shown
 from swarm_client.deploy.desired import LOCAL, Desired, Options
 from swarm_client.deploy.image.build_host import socket_of_host
 from swarm_client.deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
-from swarm_client.deploy.image.uploading import NEEDS_ALL, layers_present, upload
+from swarm_client.deploy.image.uploading import layers_present, upload
 from swarm_client.project.builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
 from swarm_client.project.builder_taken import with_taken_images
 
@@ -99,7 +99,7 @@ class Building:
         try:
             self._upload(digest, partial(layers_present, self._session.client, self._desired.name))
         except ClientError as error:
-            if not str(error).startswith(NEEDS_ALL):
+            if error.kind != Kind.NEEDS_ALL_LAYERS:
                 raise
             self._upload(digest, lambda _layers: 0)
 

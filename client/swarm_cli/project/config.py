@@ -10,7 +10,7 @@ import yaml
 from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.compose.builds import image_of
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import KINDS

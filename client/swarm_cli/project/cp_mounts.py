@@ -9,7 +9,7 @@ import os
 import posixpath
 from pathlib import PurePosixPath
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.data.project_folders import CONTENT
 from swarm_client.deploy.desired import Json
 from swarm_client.deploy.state import mounts_in

@@ -11,7 +11,7 @@ from functools import partial
 from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Project, stack_name_of
 from swarm_client.compose.translation import translate

@@ -11,7 +11,7 @@ from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.client import ApiError, ClientError
+from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.deploy.checking import refusals_of
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down

@@ -13,7 +13,7 @@ from swarm_agent.model import limits
 from swarm_cli.arguments import Commands, add_format, add_group, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.compose.env_import import imported
 from swarm_client.compose.finding import working_folder
 from swarm_client.deploy.rollout.lock import this_user

@@ -11,12 +11,13 @@ from functools import partial
 from swarm_cli.arguments import Commands, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import Client, ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.desired import Json
+from swarm_client.transport.streams import open_stream
 
 from . import attach
 from .stack import Stack
-from .streams import open_stream
 
 GRACE = 5.0  # seconds for an interrupted command to end, and for the engine to learn an exit code
 

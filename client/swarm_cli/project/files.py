@@ -9,7 +9,7 @@ import sys
 from dataclasses import replace
 
 from swarm_cli.session import Session
-from swarm_client.api.client import ApiError, ClientError
+from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.compose.finding import Recall, completed, working_folder
 from swarm_client.compose.nodes import ComposeError, Findings, Node
 from swarm_client.compose.project import Project, load, outline

@@ -15,11 +15,11 @@ from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.client import ApiError, ClientError
+from swarm_client.api.errors import ApiError, ClientError, Kind
 from swarm_client.deploy.desired import Json
+from swarm_client.transport.streams import PIECE, Stream, open_stream
 
 from .stack import Stack
-from .streams import PIECE, Stream, open_stream
 
 LOOPBACK = "127.0.0.1"
 
@@ -132,7 +132,7 @@ class Replica:
         try:
             return open_stream(stack.manager.socket, "POST", _path(task), {}, port=port)
         except ApiError as error:
-            if error.status == 404 and "no task" not in error.reason and "No such container" not in error.reason:
+            if error.status == 404 and error.kind != Kind.NO_TASK:
                 hosts = f"{stack.host(task)} and on the manager"
                 raise ClientError(f"`swarm forward` needs release 0.7 on {hosts}; run `swarm upgrade`") from None
             raise ClientError(f"cannot connect to {place}: {error.reason}") from None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.resources import history
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.resources.volumes import level_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.deployed import plan_restart
 
 from .changing import Changing

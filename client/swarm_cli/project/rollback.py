@@ -10,7 +10,7 @@ from functools import partial
 from swarm_cli.arguments import Commands, add_drop_writes, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.checking import refusals_of
 from swarm_client.deploy.checks.variables import review_rollback

@@ -13,13 +13,14 @@ from functools import partial
 from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.client import Client, ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.desired import Json
 from swarm_client.resources.patch import read
+from swarm_client.transport.streams import open_stream
 
 from . import attach
 from .stack import Stack
-from .streams import open_stream
 
 RUNS = "/swarm-agent/v1/runs"
 RENEWAL, POLL = 10.0, 0.1  # seconds

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.checking import refusals_of
 from swarm_client.deploy.desired import Json

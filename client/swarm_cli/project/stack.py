@@ -10,7 +10,7 @@ from functools import cached_property
 
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.client import ApiError, ClientError
+from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.deploy.data.anonymous_volumes import anonymous_folders
 from swarm_client.deploy.desired import RUN_STACK, Json
 from swarm_client.project.origin import place_of

@@ -6,7 +6,7 @@ import argparse
 
 from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.session import Session
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 
 from . import deploy
 

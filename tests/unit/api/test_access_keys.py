@@ -20,7 +20,8 @@ from swarm_agent.model.stack.access import AccessKey, ManagerLogin
 from swarm_agent.node import authorized_keys, ssh_login
 from swarm_agent.pki.ssh_keys import read_public_key
 from swarm_cli import swarmctl as main
-from swarm_cli.cluster.client import Agent, CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.collection.conftest import run_module
@@ -57,7 +58,7 @@ async def access(door: Door, words: str, printed: io.StringIO | None = None, **v
     printed = printed or io.StringIO()
     arguments = main.build_parser().parse_args(["access", *words.split()])
     vars(arguments).update(values)
-    await asyncio.to_thread(main.execute, Agent(door.path), arguments, main.console_for(printed))
+    await asyncio.to_thread(main.execute, Client(door.path), arguments, main.console_for(printed))
     return printed.getvalue()
 
 
@@ -106,7 +107,7 @@ async def test_adding_returns_when_the_file_has_the_key_and_prints_the_variables
     assert (await access(manager, "ls")).splitlines()[1].split()[:4] == ["ci", "deploy", "shop", "never"]
     await access(manager, "rm ci")
     await until(lambda: not authorized_keys.present_text())
-    with pytest.raises(CommandError, match="there is no access key ci"):
+    with pytest.raises(ClientError, match="there is no access key ci"):
         await access(manager, "rm ci")
 
 
@@ -115,7 +116,7 @@ async def test_a_name_that_exists_changes_only_with_replace(manager: Door) -> No
     assert "unchanged" in await access(manager, f"{ADD} --stack blog --expires 2999-01-01T01:00:00+01:00")
     [first] = manager.store.view().all(AccessKey)
     changes = "stacks from blog, shop to shop; expiry from 2999-01-01T00:00:00Z to never"
-    with pytest.raises(CommandError, match=f"--replace to change its {changes}"):
+    with pytest.raises(ClientError, match=f"--replace to change its {changes}"):
         await access(manager, ADD)
     assert changes in await access(manager, f"{ADD} --replace")
     assert [key.id for key in manager.store.view().all(AccessKey)] == [first.id]
@@ -142,7 +143,7 @@ async def test_a_name_that_exists_changes_only_with_replace(manager: Door) -> No
 )
 async def test_bad_input_stores_nothing(manager: Door, words: str, reason: str) -> None:
     await access(manager, "add first --key other.pub --role view --stack shop")
-    with pytest.raises(CommandError, match=reason):
+    with pytest.raises(ClientError, match=reason):
         await access(manager, words)
     assert [key.name for key in manager.store.view().all(AccessKey)] == ["first"]
 
@@ -181,14 +182,14 @@ async def test_the_file_follows_the_role_of_the_host(manager: Door) -> None:
 
 async def test_adding_fails_if_no_manager_lets_the_key_in(manager: Door, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh_login, "check", lambda: ManagerLogin(problems=["it has no user"]))
-    with pytest.raises(CommandError, match="no manager lets access keys log in"):
+    with pytest.raises(ClientError, match="no manager lets access keys log in"):
         await access(manager, ADD)
 
 
 async def test_a_manager_that_does_not_answer_is_not_called_ok(manager: Door) -> None:
     del manager.node.engines[NODE_ID]
     for words in (ADD, "hosts --json"):
-        with pytest.raises(CommandError, match="no usable manager told its host keys"):
+        with pytest.raises(ClientError, match="no usable manager told its host keys"):
             await access(manager, words, printed := io.StringIO())
         assert "first" in printed.getvalue()
         assert not any(it in printed.getvalue() for it in ("allow them", "SWARM_KNOWN_HOSTS", "KnownHosts"))

@@ -17,7 +17,7 @@ from swarm_agent.model.notification.notify_settings import read_addresses
 from swarm_agent.model.objects import Secret
 from swarm_agent.notifications.messages import Notification
 from swarm_agent.notifications.sending import send
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.mail import mail_server
 from tests.support.router_rig import certificate
 
@@ -69,13 +69,13 @@ async def test_a_test_reaches_mail_ntfy_a_webhook_and_the_heartbeat(swarm, decla
 async def test_a_failed_test_fails_and_the_secret_lasts_as_long_as_its_setting(swarm, declare, hooks):
     await declare(f"heartbeat=http://{hooks.at}/old")
     await declare(f"heartbeat=http://{hooks.at}/wrong")
-    with pytest.raises(CommandError, match="did not reach heartbeat"):
+    with pytest.raises(ClientError, match="did not reach heartbeat"):
         await ctl(swarm, "notify", "test")
     [secret] = swarm.store.view().all(Secret)
     assert "in use by the cluster" in (await swarm.call("DELETE", f"/secrets/{secret.id}"))[1]["message"]
     await ctl(swarm, "notify", "off")
     assert swarm.store.view().all(Secret) == []
-    with pytest.raises(CommandError, match="has no addresses"):
+    with pytest.raises(ClientError, match="has no addresses"):
         await ctl(swarm, "notify", "test")
 
 
@@ -94,7 +94,7 @@ async def test_a_failed_test_fails_and_the_secret_lasts_as_long_as_its_setting(s
     ],
 )
 async def test_a_bad_address_is_refused_without_a_quote_and_changes_nothing(swarm, declare, text, error):
-    with pytest.raises(CommandError, match=error) as refusal:
+    with pytest.raises(ClientError, match=error) as refusal:
         await declare(text)
     assert "hunter2" not in str(refusal.value)
     assert swarm.store.view().all(Secret) == [] and not swarm.store.view().cluster().spec.labels

@@ -23,8 +23,9 @@ from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.view import Change
-from swarm_cli.cluster.client import Agent, CommandError
 from swarm_cli.swarmctl import build_parser, execute
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.support.waiting import until
 
 from .kit import Door, make_node
@@ -88,7 +89,7 @@ async def ctl(door: Door, *words: str) -> str:
     """Return the output of `swarmctl WORDS` on a wide terminal."""
     printed = io.StringIO()
     arguments = build_parser().parse_args(["--socket", str(door.path), *words])
-    await asyncio.to_thread(execute, Agent(arguments.socket), arguments, Console(file=printed, width=200))
+    await asyncio.to_thread(execute, Client(arguments.socket), arguments, Console(file=printed, width=200))
     return printed.getvalue()
 
 
@@ -130,7 +131,7 @@ async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Do
     await set_node(led, "second", labels={"disk": "hdd"})
     printed = await shows(led, "node.labels.disk==ssd is not satisfied: the node's value is 'hdd'", "explain", "picky")
     assert "ended on node second: rejected: assigned node no longer meets constraints" in printed
-    with pytest.raises(CommandError, match="no service, task or node nobody"):
+    with pytest.raises(ClientError, match="no service, task or node nobody"):
         await ctl(led, "explain", "nobody")
 
 

@@ -9,7 +9,7 @@ from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, NodeDescription, NodeStatus
 from swarm_agent.model.volume.volume_messages import Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 
 from .test_swarmctl_door import ctl
 
@@ -87,7 +87,7 @@ async def test_the_settings_give_new_services_the_label_except_on_nfs(cluster):
     assert await settings() == ["default: local", "keep-old: 7d"]
     assert await settings("--default managed --keep-old 2d") == ["default: managed", "keep-old: 2d"]
     assert (await label_of(service("one", "first")), await label_of(remote)) == ("managed", None)
-    with pytest.raises(CommandError, match=r"keep_old: .*soon"):
+    with pytest.raises(ClientError, match=r"keep_old: .*soon"):
         await settings("--default local --keep-old soon")
     assert await settings() == ["default: managed", "keep-old: 2d"]
     assert await settings("--default local") == ["default: local", "keep-old: 2d"]

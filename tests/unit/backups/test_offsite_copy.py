@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import io
-import json
 import os
 import shutil
 import subprocess
@@ -11,42 +10,24 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.api.calls import handle
-from swarm_agent.api.message import Request
 from swarm_agent.backups import repository_names, state_contents, state_files
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import STATE, BackupState
-from swarm_agent.model.errors import field_of, message_of
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.overview.offsite import problems
 from swarm_cli import swarmctl as main
-from swarm_cli.cluster.client import Agent, CommandError
+from swarm_client.api.errors import ClientError
 from tests.support import quick_restic, s3, sftp
 from tests.support.backup_hosts import BackupCluster
 from tests.support.volume_hosts import path_with_oldest_rsync
-from tests.unit.api.kit import Manager
+from tests.unit.api.clients import LeaderClient
 from tests.unit.backups.bench import HOUR, V1
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.timeout(900)]
-
-
-class LeaderAgent(Agent):
-    """The commands' client, from a thread to the bench's API."""
-
-    def __init__(self, store):
-        self.store, self.loop = store, asyncio.get_running_loop()
-
-    def call(self, method, path, body=None):
-        headers = {"content-type": "application/json"}
-        request = Request(method=method, path=path, query={}, headers=headers, body=json.dumps(body or {}).encode())
-        answer = asyncio.run_coroutine_threadsafe(handle(Manager(self.store), request), self.loop).result()
-        if answer.status >= 400:
-            raise CommandError(message_of(answer.body), answer.status, field_of(answer.body, "kind"))
-        return answer.body
 
 
 class Site(BackupCluster):
@@ -54,7 +35,7 @@ class Site(BackupCluster):
 
     async def run(self, *words):
         output, arguments = io.StringIO(), main.build_parser().parse_args(["offsite", *map(str, words)])
-        command = asyncio.to_thread(main.execute, LeaderAgent(self.bench.store), arguments, main.console_for(output))
+        command = asyncio.to_thread(main.execute, LeaderClient(self.bench.store), arguments, main.console_for(output))
         running = asyncio.ensure_future(command)
         await self.until(running.done)
         await running
@@ -122,7 +103,7 @@ def numbers(bench, name="db"):
 @pytest.mark.parametrize("site", ["bookworm", "trixie"], indirect=True)
 async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bucket, tmp_path):
     address, first = f"{bucket}/{tmp_path.name}", await site.back_up("one")
-    with pytest.raises(CommandError, match=r"does not accept the keys.*nothing was changed"):
+    with pytest.raises(ClientError, match=r"does not accept the keys.*nothing was changed"):
         await site.set(address, s3.KEYS.replace(s3.SECRET_KEY, "mistyped"))
     assert bench.state(STATE) is None
 
@@ -158,7 +139,7 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     await site.remove("host1")
     await bench.store.update(offsite.after_restore)
     assert "offsite resume" in site.problem()
-    with pytest.raises(CommandError, match="has no state backups, but this cluster was restored"):
+    with pytest.raises(ClientError, match="has no state backups, but this cluster was restored"):
         await site.set(f"{server[0]}-mistyped", server[1])
 
     before = sorted((tmp_path / "far").rglob("*"))
@@ -181,7 +162,7 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     setting = offsite.required(bench.store.view())
     await bench.change(type(setting), setting.id, writers=setting.writers[:1], claimed_at="2001-01-01T00:00:00Z")
     before = sorted((tmp_path / "far").rglob("*"))
-    with pytest.raises(CommandError, match="so this one writes nothing"):
+    with pytest.raises(ClientError, match="so this one writes nothing"):
         await site.run("sync")
     assert sorted((tmp_path / "far").rglob("*")) == before
 
@@ -224,7 +205,7 @@ async def test_losses_on_the_server_are_mended_or_named(site, bench, server, tmp
 
     await site.copied()
     shutil.rmtree(far)
-    with pytest.raises(CommandError, match=r"although it held backups.*--init"):
+    with pytest.raises(ClientError, match=r"although it held backups.*--init"):
         await site.run("sync")
     assert (site.status()["db"].last, far.exists()) == (None, False)
     assert "is in step" in await site.run("sync", "--init")
@@ -245,10 +226,10 @@ async def test_a_drained_manager_copies_for_the_workers_and_from_another_reposit
     assert (numbers(bench, STATE), site.problem()) == ([2], "")
 
     (tmp_path / "other").write_text("another password")
-    with pytest.raises(CommandError, match="not that of the state backups"):
+    with pytest.raises(ClientError, match="not that of the state backups"):
         await site.run("set", server[0], "--keys-file", tmp_path / "keys", "--password-file", tmp_path / "other")
     assert "turn it off first" in await bench.call("POST", f"{V1}/state-backups", status=409)
     await site.run("off")
     await bench.call("POST", f"{V1}/state-backups")
-    with pytest.raises(CommandError, match="state backups of another cluster"):
+    with pytest.raises(ClientError, match="state backups of another cluster"):
         await site.set(*server)

@@ -2,13 +2,10 @@
 
 import asyncio
 import io
-import json
 
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.api.calls import handle
-from swarm_agent.api.message import Request
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupState, OffsiteCopy
 from swarm_agent.model.backup.offsite import OFFSITE, Offsite
@@ -18,9 +15,9 @@ from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_cli.cluster import backup_jobs
-from swarm_cli.cluster.client import CommandError, console_for
+from swarm_cli.cluster.console import console_for
 from swarm_cli.swarmctl import build_parser, execute
-from tests.unit.api.kit import Manager
+from tests.unit.api.clients import LeaderClient
 from tests.unit.backups.bench import HOUR, V1
 
 
@@ -40,30 +37,10 @@ async def planned(bench, lost="host1", node=""):
     return entry
 
 
-class Agent:
-    """What a command talks to. It runs in a thread."""
-
-    def __init__(self, bench):
-        self.bench, self.loop = bench, asyncio.get_running_loop()
-
-    def call(self, method, path, body=None):
-        path, _, query = path.partition("?")
-        query, content = dict([query.split("=")]) if query else {}, json.dumps(body or {}).encode()
-        headers = {"content-type": "application/json"}
-        request = Request(method=method, path=path, query=query, headers=headers, body=content)
-        response = asyncio.run_coroutine_threadsafe(handle(Manager(self.bench.store), request), self.loop).result()
-        if response.status >= 400:
-            raise CommandError(json.loads(response.body)["message"], response.status)
-        return response.body
-
-    def json(self, path, body=None):
-        return json.loads(self.call("GET" if body is None else "POST", path, body))
-
-
 async def swarmctl(bench, line, until):
     """Run `swarm volume LINE`. Returns its output and its error. Each new generation arrives at once."""
     out, arguments = io.StringIO(), build_parser().parse_args(["volume", *line.split()])
-    run = asyncio.create_task(asyncio.to_thread(execute, Agent(bench), arguments, console_for(out)))
+    run = asyncio.create_task(asyncio.to_thread(execute, LeaderClient(bench.store), arguments, console_for(out)))
     while not run.done():
         await until(lambda: run.done() or bench.volume().state is VolumeState.ARRIVING)
         if not run.done():

@@ -13,21 +13,22 @@ from rich.console import Console
 from swarm_agent.dns.service import DnsService
 from swarm_agent.identity.settings import Settings
 from swarm_cli.cluster import network
-from swarm_cli.cluster.client import Agent, CommandError
 from swarm_cli.swarmctl import build_parser, execute
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.unit.dns.tables import NETWORKS, row
 from tests.unit.ports import free_port
 
 
-class Door(Agent):
+class Door(Client):
     """A front door that lists networks."""
 
     def __init__(self) -> None:
         super().__init__(Path("/nowhere"))
 
-    def call(self, method: str, path: str, body: object = None) -> bytes:
+    def exchange(self, method, path, payload, headers):
         assert (method, path) == ("GET", "/networks")
-        return json.dumps(
+        return 200, json.dumps(
             [
                 {"Name": "net2", "Scope": "swarm"},
                 {"Name": "net1", "Scope": "swarm"},
@@ -76,11 +77,11 @@ def test_an_address_is_resolved_to_its_names(server, capsys):
 
 
 def test_a_missing_record_and_a_missing_server_give_different_errors(server, capsys, monkeypatch):
-    with pytest.raises(CommandError, match="no A record of nobody"):
+    with pytest.raises(ClientError, match="no A record of nobody"):
         shown(capsys, "nobody")
     monkeypatch.setattr(network, "load", lambda: Settings(dns_port=1))
-    with pytest.raises(CommandError, match="no answer from"):
+    with pytest.raises(ClientError, match="no answer from"):
         shown(capsys, "web")
     monkeypatch.setattr(network, "load", lambda: Settings(dns_port=0))
-    with pytest.raises(CommandError, match="dns_port is 0"):
+    with pytest.raises(ClientError, match="dns_port is 0"):
         shown(capsys, "web")

@@ -10,21 +10,26 @@ from rich.console import Console
 
 from swarm_agent.manager.control.encryption import report
 from swarm_cli.cluster import encryption as command
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.unit.control.test_encryption_setting import ON, PREPARED, node, store_with
 
 
-class TwoReports:
+class TwoReports(Client):
     """An agent that gives one report while the setting is on, and another while it is off."""
 
     def __init__(self, **reports):
+        super().__init__()
         self.reports, self.setting = reports, "on"
 
-    def json(self, path):
-        return msgspec.to_builtins(self.reports[self.setting])
-
-    def set_label(self, name, value):
-        self.setting = value
+    def call(self, method, path, query=None, body=None):
+        if method == "POST":
+            self.setting = body["Labels"]["swarm.encryption"]
+        return (
+            {"Spec": {}, "Version": {"Index": 1}}
+            if path == "/swarm"
+            else msgspec.to_builtins(self.reports[self.setting])
+        )
 
 
 async def turn_off(timeout, **before):
@@ -32,7 +37,7 @@ async def turn_off(timeout, **before):
     hosts = node("a", PREPARED, unanswered=["10.1.1.2"]), node("b", PREPARED, address="10.1.1.2")
     blocked = await store_with(*hosts, stage=PREPARED, setting="off")
     agent = TwoReports(on=report(encrypted.view()), off=report(blocked.view()))
-    with pytest.raises(CommandError, match="a gets no answer in clear text from b: open 4789/udp") as failure:
+    with pytest.raises(ClientError, match="a gets no answer in clear text from b: open 4789/udp") as failure:
         command.encryption(agent, Console(file=io.StringIO()), "off", timeout, as_json=False)
     return agent.setting, str(failure.value)
 

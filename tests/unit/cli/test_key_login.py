@@ -14,7 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import access_user
 
 from swarm_agent.model.stack.access import USER
 from swarm_agent.node import authorized_keys, ssh_login
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport import identity, target
 
 A, B = "ssh://swarm-access@192.0.2.1", "ssh://swarm-access@192.0.2.2:2222"

@@ -5,7 +5,8 @@ import os
 import pytest
 
 from swarm_cli.cluster import local_archives
-from swarm_cli.cluster.client import PIECE, CommandError
+from swarm_client.api.client import PIECE
+from swarm_client.api.errors import ClientError
 
 
 @pytest.fixture
@@ -30,6 +31,6 @@ def test_a_folder_that_changes_fails_and_a_failed_stream_leaves_no_target(folder
             (folder / "wal").touch()
             yield piece
 
-    with pytest.raises(CommandError, match="wal has changed meanwhile"):
+    with pytest.raises(ClientError, match="wal has changed meanwhile"):
         local_archives.write(str(tmp_path / name), meddled())
     assert os.listdir(tmp_path) == ["in"]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import io
 from typing import Any
+from urllib.parse import urlencode
 
 import pytest
 
 from swarm_cli.cluster import network
-from swarm_cli.cluster.client import CommandError, console_for
+from swarm_cli.cluster.console import console_for
 from swarm_cli.swarmctl import build_parser, execute
+from swarm_client.api.errors import ClientError
 
 USUAL = {
     "Incarnation": 1700000000000, "Since": 5.0, "Heard": 0.4, "VerdictIn": None, "Accusers": [], "Flaps": 0.0,
@@ -29,11 +31,11 @@ class Agent:
         self.looks = 0
         self.asked: list[str] = []
 
-    def json(self, path: str) -> Any:
-        self.asked.append(path)
+    def get(self, path: str, **query: str) -> Any:
+        self.asked.append(f"{path}?{urlencode(query, safe='/')}".rstrip("?"))
         if path == "/nodes":
             if not self.manager:
-                raise CommandError("This node is not a swarm manager.")
+                raise ClientError("This node is not a swarm manager.")
             return [{"ID": "aa", "Description": {"Hostname": "host1"}}]
         if path.startswith("/swarm-agent/v1/explain"):
             return {"Lines": ["aa is this node: health score 0 (healthy)", "[brackets] stay"]}
@@ -74,7 +76,7 @@ def test_explain_prints_the_agents_lines_unchanged() -> None:
 
 
 def test_explain_rejects_an_empty_term() -> None:
-    with pytest.raises(CommandError, match="needs a node or a task"):
+    with pytest.raises(ClientError, match="needs a node or a task"):
         show(Agent(), "--explain", " ")
 
 

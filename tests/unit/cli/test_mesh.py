@@ -4,7 +4,7 @@ import pytest
 from rich.console import Console
 
 from swarm_cli.cluster import network
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 
 BACKEND = {
     "task_id": "abcdefabcdefabcdef", "service": "web", "slot": 2, "node_id": "n2", "host": "192.168.7.2",
@@ -23,7 +23,7 @@ REPORT = {
 
 
 class Agent:
-    def json(self, path):
+    def get(self, path):
         assert path == "/swarm-agent/v1/mesh"
         return REPORT
 
@@ -48,5 +48,5 @@ def test_output_can_be_filtered_by_port_or_service(what):
 
 
 def test_an_unknown_port_is_an_error():
-    with pytest.raises(CommandError, match="9999"):
+    with pytest.raises(ClientError, match="9999"):
         printed("9999")

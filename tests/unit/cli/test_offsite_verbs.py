@@ -6,15 +6,15 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_cli import cluster_verbs
-from swarm_cli.cluster.client import Agent
-from swarm_client.api.client import ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 
 
 @pytest.fixture
 def swarm(monkeypatch):
     def run(*words, repository=""):
         status = {"Repository": repository, "Paused": bool(repository), "Copies": []}
-        monkeypatch.setattr(Agent, "json", lambda *_: status)
+        monkeypatch.setattr(Client, "json", lambda *_: status)
         parser = argparse.ArgumentParser(prog="swarm")
         cluster_verbs.add_commands(parser.add_subparsers())
         options = parser.parse_args(["offsite", *words])

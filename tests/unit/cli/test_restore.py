@@ -8,7 +8,7 @@ import pytest
 from swarm_cli.hosts import inventory, restoring
 from swarm_cli.hosts.server import parse
 from swarm_cli.main import main
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport import clusters
 
 S3, SERVER = "s3:http://127.0.0.1:1/backups", "root@127.0.0.1:1"

@@ -7,7 +7,7 @@ import socket
 from types import SimpleNamespace
 
 from swarm_cli import ssh_addresses
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.target import Target
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import json
 
 import pytest
 from msgspec.structs import replace
@@ -11,8 +10,10 @@ from msgspec.structs import replace
 from swarm_agent.model.base import encode
 from swarm_agent.model.volume.volume_api import CopyInfo, MoveInfo, VolumeInfo
 from swarm_cli.cluster import backup_jobs, volume_tasks, volume_watch
-from swarm_cli.cluster.client import CommandError, console_for
+from swarm_cli.cluster.console import console_for
 from swarm_cli.swarmctl import build_parser, execute
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ApiError, ClientError
 
 MOVE = MoveInfo(id="m", source="host1", target="host2", phase="prepare", size=2000)
 READY = VolumeInfo(name="db", state="ready", hostname="host1", size=2000, services=["pg"])
@@ -25,21 +26,16 @@ def waits(outlook, reason="pg is slow"):
     return {"Waits": [{"Outlook": outlook, "Reason": reason}]}
 
 
-class Script:
+class Script(Client):
     def __init__(self, answers):
+        super().__init__()
         self.answers = list(answers)
 
-    def call(self, method, path, body=None):
+    def exchange(self, method, target, payload, headers):
         answer = self.answers.pop(0)
         if isinstance(answer, Exception):
             raise answer
-        return encode(answer)
-
-    def optional(self, path):
-        return self.answers.pop(0)
-
-    def json(self, path, body=None):
-        return json.loads(self.call("GET", path))
+        return 200, encode(answer)
 
 
 @pytest.fixture(autouse=True)
@@ -59,7 +55,7 @@ def test_a_move_shows_progress_and_outlasts_a_leader_change():
     copying = replace(MOVING, move=replace(MOVE, phase="copy", copied=1000))
     done = replace(READY, hostname="host2", last_move=MOVE)
     arriving = replace(done, state="arriving")
-    said = run("move db host2", MOVING, CommandError("no leader"), copying, arriving, arriving, done, [done], RUNNING)
+    said = run("move db host2", MOVING, ClientError("no leader"), copying, arriving, arriving, done, [done], RUNNING)
     assert said == "moving volume db from host1 to host2 copying 1 kB of 2 kB volume db is on host2"
 
 
@@ -81,10 +77,10 @@ def test_a_cancelled_move_waits_for_the_tasks():
 
 
 def test_a_task_that_fails_or_is_late_is_an_error_that_says_what_was_done(monkeypatch):
-    with pytest.raises(CommandError, match="volume db is on host1, but exit 1"):
+    with pytest.raises(ClientError, match="volume db is on host1, but exit 1"):
         run("adopt db host1", READY, READY, waits("starting"), waits("failed", "exit 1"))
     monkeypatch.setattr(volume_tasks, "START_WITHIN", -1)
-    with pytest.raises(CommandError, match=r"volume db is on host1, but after .* minutes pg is slow"):
+    with pytest.raises(ClientError, match=r"volume db is on host1, but after .* minutes pg is slow"):
         run("adopt db host1", READY, READY, waits("starting"))
 
 
@@ -99,21 +95,21 @@ def test_an_earlier_release_is_asked_only_for_the_containers():
 
 def test_a_backup_waits_for_a_starting_task_but_not_for_ever(monkeypatch):
     monkeypatch.setattr(backup_jobs.time, "sleep", lambda _: None)
-    starting = CommandError("pg is slow", 409, "starting")
+    starting = ApiError("", 409, "pg is slow", "starting")
     assert run("backup db", starting, starting, {"Volumes": [], "Job": "j"}) == "waiting: pg is slow"
     monkeypatch.setattr(backup_jobs, "START_WITHIN", -1)
-    with pytest.raises(CommandError, match="pg is slow"):
+    with pytest.raises(ClientError, match="pg is slow"):
         run("backup db", starting)
 
 
 def test_a_move_that_fails_is_an_error():
-    with pytest.raises(CommandError, match="stays on host1: no space left"):
+    with pytest.raises(ClientError, match="stays on host1: no space left"):
         run("move db", MOVING, replace(READY, last_move=replace(MOVE, error="no space left")))
 
 
 def test_rm_waits_until_the_record_has_gone():
     backups = {"Copies": [{"Hostname": "host2", "Path": "/kept/db", "Size": 5}]}
-    said = run("rm db", backups, {}, replace(READY, state="removing"), CommandError("managed volume db not found", 404))
+    said = run("rm db", backups, {}, replace(READY, state="removing"), ApiError("", 404, "managed volume db not found"))
     assert said == "volume db is deleted its backups stay in host2:/kept/db (5 B)"
 
 
@@ -127,5 +123,5 @@ def test_adopt_outlasts_a_passing_problem_but_not_a_lasting_one(monkeypatch):
     busy = replace(READY, state="arriving", problem="container db.1 still uses volume db")
     assert run("adopt db host1 --empty --force", busy, busy, READY, RUNNING) == "volume db is on host1"
     monkeypatch.setattr(volume_watch, "PATIENCE", -1)
-    with pytest.raises(CommandError, match="still uses"):
+    with pytest.raises(ClientError, match="still uses"):
         run("adopt db host1 --empty --force", busy, busy)

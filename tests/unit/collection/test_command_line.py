@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.contexts import Cont
 import swarm_agent
 from swarm_cli.arguments import merge_shared
 from swarm_cli.main import main, parser
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.transport import clusters
 from swarm_client.transport.target import find_target
 from swarm_client.transport.tunnel import login_of

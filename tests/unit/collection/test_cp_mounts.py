@@ -3,7 +3,7 @@
 import pytest
 
 from swarm_cli.project.cp_mounts import check_source, check_target
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 
 TASK = {
     "Spec": {

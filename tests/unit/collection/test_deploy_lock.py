@@ -6,7 +6,8 @@ import os
 
 import pytest
 
-from swarm_client.api.client import Client, ClientError
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.rollout import lock
 from tests.support.waiting import until
 

@@ -18,7 +18,7 @@ from swarm_cli.hosts import availability, described, inventory
 from swarm_cli.hosts.operation import Operation, operate
 from swarm_cli.main import main
 from swarm_cli.output import Output
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.operations import availability as guards
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport import clusters

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.manager.control.routes import route_owner
 from swarm_agent.model import levels
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy import reviewing, run
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
 from swarm_client.deploy.traffic import guards

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import host_state
 
-from swarm_client.api.client import ApiError, Client, Unreachable
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ApiError, Unreachable
 from tests.unit.api.kit import Door
 
 

@@ -18,7 +18,7 @@ from swarm_agent.model.specs import Mount
 from swarm_agent.model.volume.merged_folders import FolderState, files_of, is_merged
 from swarm_agent.worker.merged_volume import MergedVolume
 from swarm_agent.worker.trees import RECORD, Tree
-from swarm_client.api.client import ApiError
+from swarm_client.api.errors import ApiError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load
 from swarm_client.compose.translation import translate

@@ -5,7 +5,7 @@ import pytest
 from swarm_agent.api.logs import incomplete
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_cli.project import logs
-from swarm_client.api.client import ApiError
+from swarm_client.api.errors import ApiError
 
 from .test_history import shop  # noqa: F401
 

@@ -21,7 +21,7 @@ from ansible_collections.swarm.cluster.plugins.filter.planning import (
 from ansible_collections.swarm.cluster.plugins.module_utils import agenthome, engineconfig, hostfacts, preflight
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import containers_notice
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import rollout
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import defaults
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import Services, service_plan

@@ -8,7 +8,7 @@ from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.filter.reboots import reboot_notes, reboot_turns
 from ansible_collections.swarm.cluster.plugins.module_utils import reboot
 
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.operations.absence import LABEL, lost_folders, reboot_text, refusal
 
 

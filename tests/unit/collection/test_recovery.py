@@ -3,13 +3,10 @@
 import asyncio
 import base64
 import json
-from urllib.parse import parse_qsl
 
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.api.calls import handle
-from swarm_agent.api.message import Request
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.objects import ManagerStatus, Node, NodeStatus, Service
@@ -17,10 +14,10 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node import quorum
-from swarm_client.api.client import Client, ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.operations import recovery, recovery_plan
 from swarm_client.operations.recovery import Recovery
-from tests.unit.api.kit import Manager
+from tests.unit.api.clients import LeaderClient
 from tests.unit.backups.bench import new_bench
 
 LOST = "lost0000000000000000000id"
@@ -31,21 +28,21 @@ class Interrupted(Exception):
     pass
 
 
-class Hosts(Client):
+class Hosts(LeaderClient):
     """Passes requests to the bench, and lets the hosts finish their jobs before each. `writes_left` interrupts."""
 
     def __init__(self, bench):
-        super().__init__()
-        self.bench, self.loop, self.error, self.writes_left = bench, asyncio.get_running_loop(), "", -1
+        super().__init__(bench.store)
+        self.bench, self.error, self.writes_left = bench, "", -1
 
     def exchange(self, method, target, payload, headers):
-        answer = asyncio.run_coroutine_threadsafe(self._answer(method, target, payload), self.loop).result()
+        answer = super().exchange(method, target, payload, headers)
         self.writes_left -= method != "GET"
         if self.writes_left == 0:
             raise Interrupted
         return answer
 
-    async def _answer(self, method, target, payload):
+    async def answer(self, method, target, payload):
         bench = self.bench
         await bench.loop.reconcile()
         for volume in bench.store.view().all(Volume):
@@ -54,11 +51,7 @@ class Hosts(Client):
         for host in ("host2", "host3"):
             if len(bench.orders(host)) == 1:
                 await bench.finish(host, error=self.error)
-        path, _, query = target.partition("?")
-        headers, body = {"content-type": "application/json"}, (payload or "").encode()
-        request = Request(method=method, path=path, query=dict(parse_qsl(query)), headers=headers, body=body)
-        response = await handle(Manager(bench.store), request)
-        return response.status, response.body
+        return await super().answer(method, target, payload)
 
     async def plan(self, **options):
         return await asyncio.to_thread(Recovery(self, [LOST], timeout=3, **options).plan)

@@ -16,8 +16,9 @@ from swarm_agent.model.backup.proof_messages import ProofProgress, ProofReport, 
 from swarm_agent.model.backup.proofs import ProofState, ProofVerdict
 from swarm_agent.model.times import now
 from swarm_agent.model.volume.volumes import Volume, VolumeState
-from swarm_cli.cluster.client import Agent, CommandError
 from swarm_cli.cluster.verify import verify
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from tests.unit.api.kit import make_node
 
 HOST = "node00000000000000000000b"
@@ -70,6 +71,8 @@ async def test_a_proof_without_success_fails_the_module_and_the_command(upgraded
     assert f"{verdict}: the cause" in message and "the last line" in message
     for last in (False, True):
         printed = io.StringIO()
-        with pytest.raises(CommandError, match=f"{verdict}: the cause"):
-            await asyncio.to_thread(verify, Agent(upgraded.path), Console(file=printed), "data", "", last, False, False)
+        with pytest.raises(ClientError, match=f"{verdict}: the cause"):
+            await asyncio.to_thread(
+                verify, Client(upgraded.path), Console(file=printed), "data", "", last, False, False
+            )
         assert "the last line" in printed.getvalue()

@@ -30,9 +30,8 @@ from swarm_agent.model.specs import ContainerSpec, Mount, NodeSpec, Platform, Se
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.overview import images
 from swarm_agent.pki.row_signatures import new_key
-from swarm_cli.cluster.client import CommandError
 from swarm_cli.cluster.image import copies
-from swarm_client.api.client import ClientError
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.image.spares import await_spares
 from tests.memory_store import memory_store
 
@@ -274,7 +273,7 @@ async def test_a_host_gets_the_images_of_a_service_only_while_it_proves_its_back
 async def test_the_removal_of_the_only_holder_waits_for_a_copy(world):
     def check():
         found = to_builtins(safety.survey(world.store.view(), without="a"))
-        agent = SimpleNamespace(optional=lambda path: {"Cluster": 4}, json=lambda path: found)
+        agent = SimpleNamespace(optional=lambda path: {"Cluster": 4}, get=lambda path, **query: found)
         copies(agent, Console(), as_json=False, without="a", wait=0)
 
     await world.found("ab")
@@ -283,7 +282,7 @@ async def test_the_removal_of_the_only_holder_waits_for_a_copy(world):
     removal = asyncio.create_task(image_copies.hand_over(SimpleNamespace(store=world.store, term="a")))
     await world.settle()
     assert not removal.done()
-    with pytest.raises(CommandError, match="which s_web needs: waiting for b"):
+    with pytest.raises(ClientError, match="which s_web needs: waiting for b"):
         check()
     world.failing.clear()
     await world.settle()

@@ -18,9 +18,10 @@ from swarm_agent.node import dismissal, quorum
 from swarm_agent.node.dismissal import DismissalWatch, is_dismissed
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.worker.worker import Worker
-from swarm_cli.cluster.client import Agent, CommandError, console_for
 from swarm_cli.cluster.cluster import status
-from swarm_client.api.client import Client, ClientError
+from swarm_cli.cluster.console import console_for
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
 from swarm_client.operations.quorum_plan import plan
 from tests.support.waiting import until
 from tests.unit.api.kit import open_door
@@ -228,8 +229,8 @@ async def test_the_modules_steps_bring_the_second_survivor_back_as_a_manager(gro
         open_door(tmp_path / "first", tmp_path / "no.sock", group["h1"]) as first,
         open_door(tmp_path, tmp_path / "no.sock", group["h2"]) as second,
     ):
-        with pytest.raises(CommandError, match="`swarm recover`"):
-            await asyncio.to_thread(status, Agent(first.path), console_for(shown := io.StringIO()))
+        with pytest.raises(ClientError, match="`swarm recover`"):
+            await asyncio.to_thread(status, Client(first.path), console_for(shown := io.StringIO()))
         assert "a quorum needs 3 of 4 managers" in shown.getvalue()
         steps = {name: Quorum(Client(str(door.path)), False, 60) for name, door in (("h1", first), ("h2", second))}
 

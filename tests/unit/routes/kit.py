@@ -26,8 +26,8 @@ from swarm_agent.model.routing import http_labels, routes
 from swarm_agent.model.routing.certificates import Certificate
 from swarm_agent.model.routing.route_messages import RouterNews, RouterReport
 from swarm_agent.model.states import TaskState
-from swarm_cli.cluster.client import Agent
 from swarm_cli.swarmctl import build_parser, execute
+from swarm_client.api.client import Client
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID
 from tests.unit.ports import free_port
@@ -129,7 +129,7 @@ class Cluster:
     async def ctl(self, *words):
         printed = io.StringIO()
         arguments = build_parser().parse_args(["--socket", str(self.door.path), *words])
-        await asyncio.to_thread(execute, Agent(arguments.socket), arguments, Console(file=printed, width=200))
+        await asyncio.to_thread(execute, Client(arguments.socket), arguments, Console(file=printed, width=200))
         return printed.getvalue()
 
     async def set(self, settings):

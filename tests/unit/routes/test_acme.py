@@ -19,7 +19,7 @@ from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
 from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.sites import renewal_id
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.pebble import Pebble
 from tests.support.waiting import until
 from tests.unit.ports import free_port
@@ -316,7 +316,7 @@ async def test_a_failed_validation_shows_the_cas_reason_and_renew_ends_the_wait(
     ca.own_dns[SHOP] = ["127.0.0.8"]  # like a firewall that lets only the leader in
     await cluster.service("shop", host=SHOP)
     assert (await failure(cluster)).order is None
-    with pytest.raises(CommandError, match=r"the CA could not validate the name: .*connection refused"):
+    with pytest.raises(ClientError, match=r"the CA could not validate the name: .*connection refused"):
         await cluster.ctl("route", "renew", SHOP)
     ca.own_dns.clear()
     assert "has a new certificate from Pebble Intermediate" in await cluster.ctl("route", "renew", SHOP)

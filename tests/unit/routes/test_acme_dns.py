@@ -14,7 +14,7 @@ from swarm_agent.manager.routes import dns_proofs
 from swarm_agent.manager.routes.records import issuers_of
 from swarm_agent.model.levels import V0_6
 from swarm_agent.pki.dns_providers import read_options
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.knot import KEY, Knot
 from tests.support.waiting import until
 from tests.unit.ports import free_port
@@ -172,7 +172,7 @@ async def test_wrong_settings_are_refused_at_once(cluster):
     await cluster.secret("dns", "auth_token=x")
     await cluster.secret("bare", "precious==")
     good = {"acme.dns_provider": "ddns", "acme.dns_secret": "dns"}
-    with pytest.raises(CommandError, match="level"):
+    with pytest.raises(ClientError, match="level"):
         await cluster.set(good)
     await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for setting, value, reason in (
@@ -185,7 +185,7 @@ async def test_wrong_settings_are_refused_at_once(cluster):
         ("resolvers", "dns.test", "not an IP address"),
         ("wait", "3h", "the limit is 2h"),
     ):
-        with pytest.raises(CommandError, match=reason) as refused:
+        with pytest.raises(ClientError, match=reason) as refused:
             await cluster.set(good | {f"acme.dns_{setting}": value})
         assert "precious" not in str(refused.value)
 

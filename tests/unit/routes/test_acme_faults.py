@@ -17,7 +17,7 @@ from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.pki.sites import renewal_id
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.waiting import until
 from tests.unit.routes.kit import ROUTER, handshake, serve
 from tests.unit.routes.test_acme import (
@@ -160,7 +160,7 @@ async def test_the_reason_of_a_challenge_that_stays_processing_is_shown_while_th
     await until(lambda: "connection refused" in repr(cluster.route(SHOP)), 20)
     assert "connection refused" in await cluster.ctl("route", "ls")
     assert cluster.route(SHOP).state == ("ready" if renewal else "pending")
-    with pytest.raises(CommandError, match=r"no new certificate yet.*connection refused"):
+    with pytest.raises(ClientError, match=r"no new certificate yet.*connection refused"):
         await cluster.ctl("route", "renew", SHOP, "--timeout=1")
     ca.faults.clear()
     await cluster.new_certificate(SHOP, old)

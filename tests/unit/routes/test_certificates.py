@@ -17,7 +17,7 @@ from swarm_agent.pki import sites
 from swarm_agent.pki.authority import Authority
 from swarm_agent.store import archive
 from swarm_agent.store.store import Store
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.pebble import self_signed
 from tests.support.waiting import until
 from tests.unit.routes.kit import handshake
@@ -95,7 +95,7 @@ async def test_an_own_certificate_serves_wildcards_and_is_replaced_by_a_label(cl
     assert (first.names, first.chain) == (("*.example.com", SHOP), cert + issuer)
     assert (cluster.route(SHOP).state, cluster.route(SHOP).certificate.source) == ("ready", "secret")
     assert "in use by the following service: shop" in (await cluster.door.call("DELETE", "/secrets/all"))[1]["message"]
-    with pytest.raises(CommandError, match="has its own certificate"):
+    with pytest.raises(ClientError, match="has its own certificate"):
         await cluster.ctl("route", "renew", SHOP)
 
     cert, key = self_signed(SHOP, key=rsa.generate_private_key(65537, 2048), days=10)

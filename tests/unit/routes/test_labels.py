@@ -12,7 +12,7 @@ from swarm_agent.model import limits
 from swarm_agent.model.objects import FeatureLevel, Node, Service, UpdateStatus
 from swarm_agent.model.routing import certificates, route_messages, router_settings, routes
 from swarm_agent.model.session import decode_to_node, encode_message
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.waiting import until
 from tests.unit.api.kit import make_node
 
@@ -161,7 +161,7 @@ async def test_a_label_without_a_router_gives_a_warning(cluster):
         assert warning.startswith("a.test is not served, because no host runs a router: set swarm_router: true")
     assert "no host runs a router" in await cluster.ctl("route", "ls")
     for words in (("ca",), ("renew", "a.test")):
-        with pytest.raises(CommandError, match="no host runs a router"):
+        with pytest.raises(ClientError, match="no host runs a router"):
             await cluster.ctl("route", *words)
     await cluster.add_router()
     assert (await cluster.declare("shop", {"host": "a.test"}))[1]["Warnings"] is None
@@ -171,7 +171,7 @@ async def test_all_labels_need_the_feature_level(cluster):
     await cluster.store.update(lambda tx: tx.delete(FeatureLevel, FeatureLevel.ID))
     assert "needs feature level 3" in (await cluster.declare("shop", {"host": "a.test"}))[1]["message"]
     assert "needs feature level 3" in (await cluster.label_node({routes.ROUTER: "true"}))[1]["message"]
-    with pytest.raises(CommandError, match="needs feature level 3"):
+    with pytest.raises(ClientError, match="needs feature level 3"):
         await cluster.set({"access_log": "on"})
 
     def label(tx):  # as under an older leader; older managers would stop at the keys' kind
@@ -209,7 +209,7 @@ async def test_the_number_of_routes_is_limited(cluster, monkeypatch):
 )
 async def test_a_bad_setting_is_refused(cluster, settings, text):
     before = await cluster.set({})
-    with pytest.raises(CommandError, match=text):
+    with pytest.raises(ClientError, match=text):
         await cluster.set(settings)
     assert await cluster.set({}) == before
 

@@ -14,7 +14,7 @@ from swarm_agent.model.report.host_use import ADDRESS, HostUse
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.routing.route_messages import RouterNews, RouterReport
 from swarm_agent.model.routing.router_state import RouterState
-from swarm_cli.cluster.client import CommandError
+from swarm_client.api.errors import ClientError
 from tests.support.pebble import self_signed
 from tests.support.waiting import until
 from tests.unit.api.kit import make_node
@@ -49,7 +49,7 @@ async def test_a_working_name_is_listed_and_explained(cluster, shop):
     assert json.loads(await cluster.ctl("route", "ls", "--json"))["Routes"][0]["Host"] == "a.test"
     assert "https://a.test is ready, with a certificate from Swarm local CA" in await cluster.ctl("explain", "a.test")
     assert "the node is a router: ready" in await cluster.ctl("explain", "first")
-    with pytest.raises(CommandError, match=r"there is no route for b\.test"):
+    with pytest.raises(ClientError, match=r"there is no route for b\.test"):
         await cluster.ctl("route", "ls", "b.test")
 
 
@@ -59,7 +59,7 @@ async def test_a_service_without_tasks_is_not_ready(cluster, shop):
         await cluster.new_certificate(f"{name}.test")
         route = cluster.route(f"{name}.test")
         assert (route.state, route.problems) == (state, [f"service {name} has no running task"])
-        with pytest.raises(CommandError, match="is not ready"):
+        with pytest.raises(ClientError, match="is not ready"):
             await cluster.ctl("route", "ls", name)
 
 
@@ -73,7 +73,7 @@ async def test_one_routers_fault_is_a_warning_and_that_of_all_a_problem(cluster,
     cluster.feed()
     await until(lambda: cluster.route("a.test").state == "failing")
     assert "router first: port 443 is in use" in cluster.route("a.test").problems
-    with pytest.raises(CommandError, match=r"not served by first \(port 443 is in use\)|no new certificate yet"):
+    with pytest.raises(ClientError, match=r"not served by first \(port 443 is in use\)|no new certificate yet"):
         await cluster.ctl("route", "renew", "a.test", "--timeout", "1")
 
     cluster.report = RouterReport(problems={shop.id: "the image exposes several ports"})

@@ -16,7 +16,7 @@ import tempfile
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import BUILD_LINES
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import completed, with_stored
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import load

@@ -14,7 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
     fleet_findings,
     public_notice,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import cluster
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import manager_warning
 from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems

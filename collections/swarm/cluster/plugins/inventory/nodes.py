@@ -80,7 +80,8 @@ import shlex
 
 from ansible.errors import AnsibleParserError
 from ansible.plugins.inventory import BaseInventoryPlugin, Cacheable, Constructable
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.transport.tunnel import Tunnel
 

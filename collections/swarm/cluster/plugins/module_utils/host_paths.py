@@ -12,7 +12,8 @@ import re
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import firewall_hosts, hostfacts
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice
 

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.health import problems
 
 INACTIVE = ("inactive", [])

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
+    Kind,
     Unreachable,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
@@ -153,7 +154,7 @@ class LocalNode(Declaration):
             self.client.post("/swarm/join", {"RemoteAddrs": remotes, "JoinToken": token})
         except ApiError as error:
             if is_expired(self.swarm()):  # otherwise a manager was faster by itself, or only the session is late
-                if "already part of a swarm" in error.reason:
+                if error.kind == Kind.ALREADY_MEMBER:
                     raise ClientError(
                         "the certificate has expired, and the agent is too old to replace it; run all of site.yml"
                     ) from None

@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
-    Client,
     ClientError,
     Unreachable,
 )

@@ -19,7 +19,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.files import write_a
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLDEST_HAPROXY, too_old
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = f"{hostfacts.ROUTER}.service"

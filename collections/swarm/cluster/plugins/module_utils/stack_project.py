@@ -9,7 +9,7 @@ import contextlib
 from dataclasses import replace
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hidden_diff
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.project_folders import (

@@ -98,11 +98,8 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    Client,
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import losses_on
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
     COSTS,

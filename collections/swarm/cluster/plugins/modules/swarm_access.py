@@ -98,12 +98,10 @@ managers:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    ApiError,
-    Client,
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ClientError,
-    Unreachable,
+    Kind,
 )
 
 KEYS = "/swarm-agent/v1/access-keys"
@@ -173,9 +171,9 @@ def main() -> None:
     try:
         (declare if is_wanted else remove)(module, client, result)
     except ClientError as error:
-        if isinstance(error, ApiError) and error.reason == "page not found":
+        if error.kind == Kind.UNKNOWN_ROUTE:
             module.fail_json(msg="this cluster runs an older release, which has no access keys; upgrade it", **result)
-        if not (module.check_mode and isinstance(error, (ApiError, Unreachable)) and error.no_cluster):
+        if not (module.check_mode and error.no_cluster):
             module.fail_json(msg=error.reason, **result)
         result["changed"] = is_wanted
     module.exit_json(**result)

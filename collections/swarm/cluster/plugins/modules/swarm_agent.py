@@ -230,7 +230,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.files import write_a
 from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 
 STATE_DIR = "/var/lib/swarm-agent"

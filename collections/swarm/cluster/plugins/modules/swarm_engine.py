@@ -107,7 +107,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     needed_commands,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import PROGRAMS, Packages, engine_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 RELOAD_SECONDS = 30

@@ -56,7 +56,8 @@ export:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import export
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 
 
 def main():

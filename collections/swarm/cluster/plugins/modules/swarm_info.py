@@ -149,10 +149,9 @@ import socket
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import is_expired
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
-    Client,
     ClientError,
     Unreachable,
 )

@@ -71,12 +71,8 @@ from typing import Any
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    ApiError,
-    Client,
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError, Kind
 
 FIELDS = ("Kind", "Name", "Severity", "Text", "Remedy")
 
@@ -92,7 +88,7 @@ def ask(client: Client, nodes: list[str] | None, all_nodes: bool) -> Any:
             return client.get("/swarm-agent/v1/joint-loss", nodes=",".join(nodes))
         return client.get(f"/swarm-agent/v1/losses/{quote(nodes[0], safe='')}" if nodes else "/swarm-agent/v1/losses")
     except ApiError as error:
-        if error.status == 404 and "page not found" in error.reason:
+        if error.kind == Kind.UNKNOWN_ROUTE:
             raise ClientError("this manager's agent is too old for this prediction; upgrade it to 0.7") from None
         raise
 

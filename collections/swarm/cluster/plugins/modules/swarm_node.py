@@ -191,11 +191,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     LocalNode,
     removal_problem,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    ApiError,
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (

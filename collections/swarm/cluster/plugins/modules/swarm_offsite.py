@@ -80,11 +80,8 @@ paused:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    Client,
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.offsite import (
     OffsiteSetting,
     warnings_of,

@@ -90,11 +90,8 @@ actions:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.quorum import Quorum
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    Client,
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 
 
 def main() -> None:

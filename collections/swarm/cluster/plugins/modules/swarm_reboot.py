@@ -99,12 +99,8 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock, reboot
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import (
-    CONNECTION_SPEC,
-    ApiError,
-    Client,
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import TOO_OLD
 

@@ -164,7 +164,8 @@ actions:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import volume_proof, volume_recovery
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from .client import ApiError, Client, ClientError
+from .client import Client
+from .errors import ApiError, ClientError
 
 PATH = "/swarm-agent/v1/caller"
 LEVEL = 5  # the first with access keys

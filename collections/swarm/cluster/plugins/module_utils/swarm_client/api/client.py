@@ -6,67 +6,25 @@ server answers 500 "update out of sequence", and the caller must read the object
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import http.client
 import json
-import re
 import socket
-import time
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
 from urllib.parse import quote, urlencode
 
+from .errors import ApiError, NoAnswer, Unreachable, parse_refusal
+from .polling import poll
+
 SOCKET = "/run/swarm-agent/docker.sock"
-CONFLICT = "update out of sequence"
-NO_CLUSTER = 'Use "docker swarm init" or "docker swarm join"'
-TRANSIENT_ERRORS = ("Manager is being prepared or has trouble connecting", "The swarm does not have a leader")
 RETRY_SECONDS = 15  # seconds to retry a GET during an election
+PIECE = 1 << 20  # bytes per read of a long response
 CONNECTION_SPEC = {
     "socket": {"type": "path", "default": SOCKET},
     "timeout": {"type": "int", "default": 60},
 }
-
-
-class ClientError(Exception):
-    """A request failed. The message names the request (`call`), if there is one, and the `reason`. That is the
-    `cause`, and the `remedy` if one is known."""
-
-    def __init__(self, cause, call="", remedy=""):
-        self.cause, self.call, self.remedy = cause, call, remedy
-        self.reason = f"{cause}; {remedy}" if remedy else cause
-        super().__init__(f"{call}: {self.reason}" if call else self.reason)
-
-
-class Unreachable(ClientError):
-    """Nothing listens on the socket."""
-
-    no_cluster = True  # a host without an agent is in no cluster
-
-
-class ApiError(ClientError):
-    """The server returned an error. `status` is the HTTP code and `reason` is the server's message, without the
-    prefix for Docker's clients. Some refusals have a `kind`."""
-
-    def __init__(self, call, status, cause, kind="", remedy=""):
-        super().__init__(without_code(cause), call, remedy)
-        self.status = status
-        self.kind = kind
-
-    def __str__(self):
-        return f"{super().__str__()} (status {self.status})"
-
-    @property
-    def conflict(self):
-        """Whether another client changed the object after it was read."""
-        return self.status in (409, 500) and CONFLICT in self.reason
-
-    @property
-    def no_cluster(self):
-        """True when the host is in no cluster."""
-        return self.status == 503 and NO_CLUSTER in self.reason
-
-    @property
-    def transient(self):
-        """Whether the error is transient: the managers are electing a leader, or this manager is starting."""
-        return self.status in (500, 503) and any(text in self.reason for text in TRANSIENT_ERRORS)
 
 
 class UnixConnection(http.client.HTTPConnection):
@@ -83,12 +41,23 @@ class UnixConnection(http.client.HTTPConnection):
 
 
 class Client:
-    """Sends requests to one socket. Each uses a new connection, which is cheap here and is never stale."""
+    """Sends requests to one socket. Each uses a new connection, which is cheap here and is never stale.
 
-    def __init__(self, path=SOCKET, timeout=60):
-        self.path = path
+    `name` is what errors call the socket, if it leads to another machine.
+    """
+
+    def __init__(self, path=SOCKET, timeout=60, name="", retry_seconds=RETRY_SECONDS):
+        self.path = str(path)
         self.timeout = timeout
+        self.name = name
+        self.retry_seconds = retry_seconds
         self.headers = {}
+
+    def with_timeout(self, seconds: float) -> Client:
+        """Return a client for the same socket that allows each socket operation this time."""
+        other = copy.copy(self)
+        other.timeout = seconds
+        return other
 
     def with_login(self, header):
         """Return a client that sends registry credentials (X-Registry-Auth) with its requests."""
@@ -98,14 +67,30 @@ class Client:
 
     def get(self, path, **query):
         """Send a GET request and return the decoded response. Retries during an election."""
-        deadline = time.monotonic() + RETRY_SECONDS
-        while True:
+        for _waited in poll(self.retry_seconds):
             try:
                 return self.call("GET", path, query)
             except ApiError as error:
-                if not error.transient or time.monotonic() > deadline:
+                if not error.transient:
                     raise
-            time.sleep(0.2)
+                refusal = error
+        raise refusal
+
+    def find(self, path: str, **query: object) -> Any:
+        """Like `get`, but return None if the object does not exist, or if the agent is too old for the route."""
+        try:
+            return self.get(path, **query)
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            return None
+
+    def optional(self, path: str) -> Any:
+        """Like `get`, but return None after any refusal. A worker refuses most routes."""
+        try:
+            return self.get(path)
+        except ApiError:
+            return None
 
     def post(self, path, body=None, **query):
         """Send a POST request with a JSON body. Returns the decoded response, or None if it is empty."""
@@ -116,33 +101,66 @@ class Client:
         return self.call("DELETE", path, query)
 
     def call(self, method, path, query=None, body=None, raw=False):
-        """One request. Filters may be given as dicts. `raw` returns bytes. Raises Unreachable, ApiError and
-        ClientError."""
-        texts = {
-            key: json.dumps(value) if isinstance(value, (dict, bool)) else str(value)
-            for key, value in (query or {}).items()
-            if value is not None
-        }
-        target = quote(path) + (f"?{urlencode(texts)}" if texts else "")
-        call = f"{method} {path} on {self.path}"
-        payload = None if body is None else json.dumps(body)
-        headers = {**self.headers, **({"Content-Type": "application/json"} if payload else {})}
+        """One request. Filters may be given as dicts. `raw` returns bytes. Raises NoAnswer and ApiError."""
+        with self._translate_errors(method, path) as call:
+            status, data = self.exchange(method, _target(path, query or {}), *self._encode(body))
+        if status >= 400:
+            raise parse_refusal(call, status, data)
+        return data if raw else _decode(data)
+
+    def stream(self, method: str, path: str, body: object = None, **query: object) -> Iterator[bytes]:
+        """Like `call`, but yield the response as it arrives. It can also raise between pieces."""
+        return self._transfer(method, path, query, *self._encode(body))
+
+    def upload(self, path: str, pieces: Iterable[bytes], headers: dict[str, str], **query: object) -> Any:
+        """Send a PUT with a body of any size. If `pieces` raises, the agent sees that the body is incomplete."""
+        return _decode(b"".join(self._transfer("PUT", path, query, pieces, headers)))
+
+    def _encode(self, body: object) -> tuple[str | None, dict[str, str]]:
+        if body is None:
+            return None, self.headers
+        return json.dumps(body), {**self.headers, "Content-Type": "application/json"}
+
+    def _transfer(
+        self, method: str, path: str, query: Mapping[str, object], payload: Any, headers: dict[str, str]
+    ) -> Iterator[bytes]:
+        with self._translate_errors(method, path) as call, contextlib.closing(self.open()) as connection:
+            connection.connect()
+            with contextlib.suppress(ConnectionError):  # a refusal can come before the body's end
+                connection.request(method, _target(path, query), payload, headers)
+            response = connection.getresponse()
+            if response.status >= 400:
+                raise parse_refusal(call, response.status, response.read())
+            while piece := response.read1(PIECE):
+                yield piece
+            if response.length:
+                raise http.client.IncompleteRead(b"", response.length)
+
+    @contextlib.contextmanager
+    def _translate_errors(self, method: str, path: str) -> Iterator[str]:
+        """Turn the errors of the connection into NoAnswer. Yields the request's name for other errors."""
+        call = f"{method} {path} on {self.name or self.path}"
         try:
-            status, data = self.exchange(method, target, payload, headers)
+            yield call
         except (FileNotFoundError, ConnectionRefusedError) as error:
             raise Unreachable(f"nothing listens there ({error.strerror}); is swarm-agent running?", call) from None
+        except PermissionError:
+            raise NoAnswer("permission denied", call, "run as root or as a member of the group docker") from None
         except (ConnectionResetError, BrokenPipeError) as error:
-            kind = Unreachable if method == "GET" else ClientError  # another request may have had its effect
+            kind = Unreachable if method == "GET" else NoAnswer  # another request may have had its effect
             raise kind(f"the connection was closed ({error}); is swarm-agent running?", call) from None
         except TimeoutError:
-            raise ClientError(f"no answer within {self.timeout} s", call) from None
+            raise NoAnswer(f"no answer within {self.timeout:g} s", call) from None
         except (OSError, http.client.HTTPException) as error:
-            raise ClientError(str(error) or type(error).__name__, call) from None
-        return data if raw and status < 400 else _decode(call, status, data)
+            raise NoAnswer(str(error) or type(error).__name__, call) from None
+
+    def open(self) -> http.client.HTTPConnection:
+        """Return a new connection."""
+        return UnixConnection(self.path, self.timeout)
 
     def exchange(self, method, target, payload, headers):
         """Send one HTTP request. Returns the response's status and body."""
-        connection = UnixConnection(self.path, self.timeout)
+        connection = self.open()
         try:
             connection.request(method, target, payload, headers)
             response = connection.getresponse()
@@ -151,21 +169,29 @@ class Client:
             connection.close()
 
 
-def _decode(call, status, data):
+class _QuotedPath(str):
+    """A path that needs no further quoting."""
+
+
+def join_path(base: str, name: str, action: str = "") -> str:
+    """Return the path of a named object. A slash in the name stays part of the name."""
+    return _QuotedPath(f"{base}/{quote(name, safe='*')}" + (f"/{action}" if action else ""))
+
+
+def _target(path: str, query: Mapping[str, object]) -> str:
+    texts = {
+        key: json.dumps(value) if isinstance(value, (dict, bool)) else str(value)
+        for key, value in query.items()
+        if value is not None
+    }
+    return (path if isinstance(path, _QuotedPath) else quote(path)) + (f"?{urlencode(texts)}" if texts else "")
+
+
+def _decode(data):
     try:
-        value = json.loads(data) if data.strip() else None
+        return json.loads(data) if data.strip() else None
     except ValueError:
-        value = data.decode("utf-8", "replace").strip()
-    if status < 400:
-        return value
-    body = value if isinstance(value, dict) else {"message": value}
-    cause = body.get("cause") or body.get("message") or http.client.responses.get(status, "no reason given")
-    raise ApiError(call, status, str(cause), body.get("kind", ""), body.get("remedy", ""))
-
-
-def without_code(message):
-    """A message of the API without the gRPC code at its start, which tells people nothing."""
-    return re.sub(r"^rpc error: code = \w+ desc = ", "", message)
+        return data.decode("utf-8", "replace").strip()
 
 
 def by_name(value):

@@ -7,7 +7,8 @@ import shlex
 from collections.abc import Callable
 
 from ..api.caller import key_of
-from ..api.client import ApiError, Client
+from ..api.client import Client
+from ..api.errors import ApiError
 from ..resources.routes import route_list
 from ..rules.label_rules import IGNORED
 from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove, Revive

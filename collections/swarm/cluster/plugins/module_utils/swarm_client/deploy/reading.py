@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ..api.client import ApiError, Client
+from ..api.client import Client
+from ..api.errors import ApiError
 from ..resources import history, networks, patch, volumes
 from ..resources.declare import Access
 from ..resources.patch import labels_of, read, write

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from ..api import caller
-from ..api.client import Client, ClientError
+from ..api.client import Client
+from ..api.errors import ClientError
 from ..resources import repositories
 from ..resources.service import Services
 from .changes import Plan

@@ -10,7 +10,7 @@ import copy
 import re
 from collections.abc import Iterator
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 from ..resources import blobs, patch, volumes
 from ..resources.patch import labels_of, read, write
 from ..resources.registry_logins import LOGIN_LABEL

@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from ..api.client import Client, ClientError
+from ..api.client import Client
+from ..api.errors import ClientError
 from ..resources import history, repositories, volumes
 from ..resources.declare import Access
 from ..resources.routes import HOST_LABEL, route_list

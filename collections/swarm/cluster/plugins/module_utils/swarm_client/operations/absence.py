@@ -9,7 +9,8 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
-from ..api.client import ApiError, Client, ClientError
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
 from ..api.polling import TimedOut, until
 from ..deploy.data.anonymous_volumes import anonymous_folders
 from ..resources.cluster import find_node, node_summary

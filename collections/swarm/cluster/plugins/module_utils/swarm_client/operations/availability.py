@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..api.client import Client, ClientError
+from ..api.client import Client
+from ..api.errors import ClientError
 from ..deploy.data.folder_reading import losses_on
 from ..resources import volumes
 from ..resources.declare import Access

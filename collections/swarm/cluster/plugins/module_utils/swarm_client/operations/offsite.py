@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ..api.client import ApiError, Client, ClientError, Unreachable
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError, Unreachable
 
 PATH = "/swarm-agent/v1/offsite"
 POLL = 0.5  # seconds

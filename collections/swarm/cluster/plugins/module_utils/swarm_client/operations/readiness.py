@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ..api.client import Client, ClientError
+from ..api.client import Client
+from ..api.errors import ClientError
 from ..resources.health import problems, short_by_drains
 from ..resources.routes import floating_problems, router_problem, routers_of
 from ..resources.volumes import managed_volumes

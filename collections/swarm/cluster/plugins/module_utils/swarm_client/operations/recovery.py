@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
-from ..api.client import ApiError, Client, ClientError
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
 from ..api.polling import TimedOut, until
 from ..deploy.progress import CRON_LABEL, runs_once
 from ..resources import volumes
-from ..resources.cluster import find_node, node_summary, service_summary
-from ..resources.declare import ATTEMPTS, Access
+from ..resources.cluster import find_node, node_summary, service_summary, update_spec
+from ..resources.declare import Access
 from ..resources.patch import labels_of, read
 from . import recovery_plan, restore_plan
 from .recovery_plan import CONSTRAINTS, Json, is_lost, is_worse
@@ -241,25 +242,10 @@ class Recovery:
             raise ClientError(f"volume {name} is not recovered, and no node was removed: {error.reason}") from None
         self.actions.append(f"recovered volume {name} on {volume['host']}")
 
-    def _update(self, path: str, change: Callable[[Json], Json]) -> bool:
-        """Change the spec of a node or a service. Returns whether it differed."""
-        for attempts_left in reversed(range(ATTEMPTS)):
-            found = self._client.get(path)
-            if (wanted := change(found["Spec"])) == found["Spec"]:
-                break
-            try:
-                self._client.post(f"{path}/update", wanted, version=found["Version"]["Index"])
-            except ApiError as error:
-                if not error.conflict or not attempts_left:
-                    raise
-            else:
-                return True
-        return False
-
     def _demote(self, lost: Json) -> None:
         """A lost manager counts for the quorum, and gives no vote."""
         path = f"/nodes/{lost['id']}"
-        if lost["role"] and self._update(path, lambda spec: {**spec, "Role": "worker"}):
+        if lost["role"] and update_spec(self._client, path, lambda spec: {**spec, "Role": "worker"}):
             self.actions.append(f"demoted {lost['hostname']}")
         if lost["role"]:
             self._access.wait_until(
@@ -290,7 +276,7 @@ class Recovery:
         def labelled(spec: Json) -> Json:
             return {**spec, "Labels": labels | (spec.get("Labels") or {})}
 
-        if labels and self._update(f"/nodes/{successor['id']}", labelled):
+        if labels and update_spec(self._client, f"/nodes/{successor['id']}", labelled):
             self.actions.append(f"gave {host} the labels of {lost['hostname']}")
         for name, constraints in self._stale_services(lost, successor).items():
 
@@ -299,7 +285,7 @@ class Recovery:
                 placement = {**template["Placement"], "Constraints": constraints}
                 return {**spec, "TaskTemplate": {**template, "Placement": placement}}
 
-            self._update(f"/services/{name}", placed)
+            update_spec(self._client, f"/services/{name}", placed)
             self.actions.append(f"put {host} into the constraints of service {name}")
             self.warnings.append(
                 f"service {name} now has the constraints {', '.join(constraints)}. If a file names "
@@ -325,7 +311,7 @@ class Recovery:
         owned = {volume["Name"] for volume in volumes.owned_by(self._client, lost["id"])}
         if owned and owned <= set(abandoned):
             consent = {volumes.LABEL: volumes.ABANDON}
-            self._update(path, lambda spec: {**spec, "Labels": (spec.get("Labels") or {}) | consent})
+            update_spec(self._client, path, lambda spec: {**spec, "Labels": (spec.get("Labels") or {}) | consent})
         self._client.delete(path)
         self.actions.append(f"removed node {lost['id']} ({lost['hostname']})")
 

@@ -11,7 +11,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from ..api.client import ApiError, Client, ClientError, Unreachable
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError, Unreachable
 from ..resources import volumes
 from ..resources.cluster import node_summary
 from ..resources.declare import ATTEMPTS, Access

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..api.client import ApiError, ClientError
+from ..api.errors import ApiError, ClientError
 from ..resources import volumes
 from ..resources.declare import Declaration
 

@@ -6,7 +6,8 @@ import calendar
 import time
 from typing import Any
 
-from ..api.client import ApiError, Client, ClientError
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
 from ..api.polling import TimedOut, until
 from ..resources import volumes
 

@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Iterable
 from typing import IO
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 

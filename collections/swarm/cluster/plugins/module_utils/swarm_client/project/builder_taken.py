@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 from ..compose.build_context import Context
 from ..compose.builds import Build
 from ..compose.translation import Translation

@@ -19,7 +19,8 @@ import re
 import secrets
 from dataclasses import dataclass
 
-from ..api.client import ClientError, by_name
+from ..api.client import by_name
+from ..api.errors import ClientError
 from ..rules.values import texts
 from .patch import read
 from .routes import split_label

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from ..api.client import ClientError
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
+from .declare import ATTEMPTS
 from .patch import read
 
 
@@ -156,3 +161,29 @@ def task_summary(task, services, nodes):
         "error": status.get("Err", ""),
         "message": status.get("Message", ""),
     }
+
+
+def update_spec(client: Client, path: str, change: Callable[[dict[str, Any]], dict[str, Any]]) -> bool:
+    """Change the spec of the cluster, a node or a service, and retry after a conflict. Returns whether it differed."""
+    for attempts_left in reversed(range(ATTEMPTS)):
+        found = client.get(path)
+        if (wanted := change(found["Spec"])) == found["Spec"]:
+            break
+        try:
+            client.post(f"{path}/update", wanted, version=found["Version"]["Index"])
+        except ApiError as error:
+            if not error.conflict or not attempts_left:
+                raise
+        else:
+            return True
+    return False
+
+
+def set_labels(client: Client, values: Mapping[str, str]) -> None:
+    """Set labels of the cluster, and remove those whose value is empty. Other labels stay."""
+
+    def change(spec: dict[str, Any]) -> dict[str, Any]:
+        others = {name: text for name, text in (spec.get("Labels") or {}).items() if name not in values}
+        return {**spec, "Labels": others | {name: text for name, text in values.items() if text}}
+
+    update_spec(client, "/swarm", change)

@@ -7,7 +7,8 @@ have created. Reads then return an empty value instead of failing.
 
 from __future__ import annotations
 
-from ..api.client import ApiError, Client, ClientError, Unreachable
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError, Unreachable
 from ..api.polling import TimedOut, until
 from ..rules.label_rules import IGNORED
 from ..rules.label_table import TABLE

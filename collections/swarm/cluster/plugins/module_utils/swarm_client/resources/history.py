@@ -6,7 +6,8 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from ..api.client import Client, ClientError
+from ..api.client import Client
+from ..api.errors import ClientError
 from . import volumes
 
 Json = dict[str, Any]

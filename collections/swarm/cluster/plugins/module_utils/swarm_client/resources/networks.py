@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 
-from ..api.client import ApiError, ClientError
+from ..api.errors import ApiError, ClientError, Kind
 from ..rules.values import texts
 from .fields import Field, options
 from .patch import plan, read
@@ -154,7 +154,7 @@ def remove(declaration, found):
             if error.status == 404:
                 return True, ""
             # Stopping tasks release the network soon, but a service does not.
-            if "in use by task" not in error.reason:
+            if error.kind != Kind.USED_BY_TASK:
                 raise
             seen.append(error.reason)
             return False, error.reason

@@ -14,7 +14,7 @@ import subprocess
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 from .blobs import fingerprint
 
 HUB = "docker.io"

@@ -6,7 +6,8 @@ import re
 import time
 from typing import Any
 
-from ..api.client import ApiError, Client
+from ..api.client import Client
+from ..api.errors import ApiError
 from .patch import labels_of
 
 ROUTER_LABEL = "swarm.http.router"

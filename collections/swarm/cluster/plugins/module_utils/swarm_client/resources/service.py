@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 
-from ..api.client import ApiError, ClientError, Unreachable, by_name
+from ..api.client import by_name
+from ..api.errors import ApiError, ClientError, Unreachable
 from ..rules.values import SECOND
 from . import rollout, volumes
 from .patch import Option, plan, read, write

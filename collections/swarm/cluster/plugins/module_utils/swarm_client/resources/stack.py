@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 from .blobs import BACKUP_PASSWORD, secret_labels
 from .fields import defaults
 from .patch import read

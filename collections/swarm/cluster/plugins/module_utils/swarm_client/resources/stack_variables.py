@@ -9,7 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ..api.client import ApiError, Client, ClientError
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
 
 PATH = "/swarm-agent/v1/variables"
 _SHORTEST = 6  # characters; many variables share a value such as "false" by chance

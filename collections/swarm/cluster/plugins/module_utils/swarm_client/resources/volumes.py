@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from ..api.client import ApiError, Client
+from ..api.client import Client
+from ..api.errors import ApiError
 from ..api.polling import TimedOut, until
 
 LABEL = "swarm.volumes"

@@ -9,7 +9,8 @@ import ssl
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from ..api.client import Client, ClientError
+from ..api.client import Client
+from ..api.errors import ClientError
 from .endpoint import Endpoint
 
 TIMEOUT = 120  # seconds for one request
@@ -41,6 +42,12 @@ class Connection(Client):
         self._connect = connect
         self._idle: queue.SimpleQueue[http.client.HTTPConnection] = queue.SimpleQueue()
 
+    def open(self) -> http.client.HTTPConnection:
+        """Return a new connection."""
+        connection = self._connect()
+        connection.timeout = self.timeout
+        return connection
+
     def exchange(self, method: str, target: str, payload: str | None, headers: dict[str, str]) -> tuple[int, bytes]:
         """Send one request."""
         connection = self._take()
@@ -60,7 +67,7 @@ class Connection(Client):
             try:
                 connection = self._idle.get_nowait()
             except queue.Empty:
-                return self._connect()
+                return self.open()
             if connection.sock is not None and not select.select([connection.sock], [], [], 0)[0]:
                 return connection
             connection.close()

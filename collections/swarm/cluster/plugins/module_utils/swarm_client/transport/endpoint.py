@@ -7,7 +7,7 @@ import json
 import os
 from dataclasses import dataclass
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 from ..resources.registry_logins import docker_config, docker_folder
 
 ENGINE_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")

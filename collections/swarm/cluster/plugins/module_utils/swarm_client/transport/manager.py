@@ -13,7 +13,8 @@ import sys
 import threading
 from collections.abc import Iterator
 
-from ..api.client import ApiError, ClientError, UnixConnection
+from ..api.client import UnixConnection
+from ..api.errors import ApiError, ClientError, Kind
 from .connection import TIMEOUT, Connection, over_tcp
 from .endpoint import Endpoint
 from .identity import KEY, ssh_options_in
@@ -22,7 +23,6 @@ from .target import USER, Target, socket_of, uses_key
 from .tunnel import KeyTunnel, Relay, Tunnel, private_folder
 
 QUORUM = "/swarm-agent/v1/quorum"
-BAD_KEY = "access-key"  # the kind of refusal for a key that was removed or has expired
 ELECTION = 3  # seconds that the managers may need to replace a leader
 HOW = "Create a cluster with `swarm init`, or name a manager with --host ssh://USER@HOST, DOCKER_HOST or a context."
 HOW_WITH_KEY = f"If {KEY} is an access key, name each manager as ssh://{USER}@HOST in SWARM_HOST."
@@ -72,10 +72,10 @@ class Manager:
                     self.client.call("GET", "/swarm")
                     failure = self._engine_failure() if endpoint != self.target.endpoints[-1] else ""
                 except ApiError as error:
-                    if error.kind == BAD_KEY:  # every manager would say the same
+                    if error.kind == Kind.BAD_KEY:  # every manager would say the same
                         raise ClientError(error.reason) from None
                     electing += [endpoint] if error.transient or any_host else []
-                    is_outside = not error.transient and "not a swarm manager" in error.reason
+                    is_outside = error.kind in (Kind.NO_CLUSTER, Kind.WORKER)
                     reason = "it is not a manager of a cluster" if is_outside else error.reason
                     self.skipped.append(f"cannot use {endpoint.url}: {reason}")
                 except ClientError as error:

@@ -12,7 +12,7 @@ import subprocess
 import threading
 from collections.abc import Sequence
 
-from ..api.client import ClientError
+from ..api.errors import ClientError
 from .endpoint import Endpoint
 from .tunnel import login_of
 

@@ -13,7 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from ..api.client import SOCKET, Client, ClientError
+from ..api.client import SOCKET, Client
+from ..api.errors import ClientError
 from . import clusters
 from .endpoint import ENGINE_SOCKETS, Endpoint, find_endpoint
 from .tunnel import login_of

@@ -21,7 +21,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 from urllib.parse import urlsplit
 
-from ..api.client import ApiError, Client, ClientError
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
 from ..rules.hosts import NO_PYTHON
 
 _LONGEST_FOLDER = 55  # a socket's path has 104 bytes on macOS, and ssh appends 17 to its control socket's

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from ...api.client import ApiError, Client, ClientError
+from ...api.client import Client
+from ...api.errors import ApiError, ClientError
 from ...resources import volumes
 from ...resources.history import Recorder
 from ..changes import BackUp

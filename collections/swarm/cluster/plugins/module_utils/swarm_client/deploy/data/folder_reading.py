@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from ...api.client import ApiError, Client, ClientError
+from ...api.client import Client
+from ...api.errors import ApiError, ClientError, Kind
 from ...resources.patch import labels_of
 from ...resources.volumes import managed_volumes
 from ..desired import Desired, Json, ProjectFolder
@@ -44,7 +45,7 @@ def _ask(client: Client, volume: str, state: State, listing: Json | None = None,
     try:
         return dict(client.get(path, **query) if listing is None else client.post(path, listing))
     except ApiError as error:
-        if error.reason == f"node {node} is not available":
+        if error.kind == Kind.NODE_UNAVAILABLE:
             raise silent from None
         if error.status != 404:
             raise

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import json
 import socket
 import socketserver
 import tempfile
@@ -13,7 +12,8 @@ import time
 from collections.abc import Iterator
 from urllib.parse import quote
 
-from ...api.client import ApiError, Client, ClientError
+from ...api.client import Client
+from ...api.errors import ApiError, ClientError, parse_refusal
 
 PUSH = "/swarm-agent/v1/images/push"
 POLL = 0.2  # seconds
@@ -34,16 +34,9 @@ def _connect(manager: str, node: str) -> socket.socket:
             if response.status == 404:
                 raise OSError("the manager's agent is older than 0.7; upgrade the cluster")
             if response.status != 101:
-                raise OSError(_message_in(response.read()))
+                raise OSError(parse_refusal("", response.status, response.read()).reason)
         stack.pop_all()
         return sock
-
-
-def _message_in(body: bytes) -> str:
-    try:
-        return str(json.loads(body)["message"])
-    except (ValueError, KeyError, TypeError):
-        return body.decode(errors="replace").strip()
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:

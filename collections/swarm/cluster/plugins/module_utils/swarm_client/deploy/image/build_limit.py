@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import re
 
-from ...api.client import ApiError, Client, ClientError
+from ...api.client import Client
+from ...api.errors import ApiError, ClientError
 from ...resources.patch import labels_of, read
 from ..desired import Json
 from .images import Builder, BuildFailed

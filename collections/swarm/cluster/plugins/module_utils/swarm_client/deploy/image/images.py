@@ -17,7 +17,8 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
-from ...api.client import ApiError, Client, ClientError, Unreachable
+from ...api.client import Client
+from ...api.errors import ApiError, ClientError, Unreachable
 from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...resources.service_values import image_name

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
-from ...api.client import Client, ClientError
+from ...api.client import Client
+from ...api.errors import ClientError
 from ..desired import Json
 from ..state import LEVEL, State
 

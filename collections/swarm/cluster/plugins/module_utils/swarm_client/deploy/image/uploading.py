@@ -3,15 +3,12 @@ agent's api/image_uploads.py reads it."""
 
 from __future__ import annotations
 
-import contextlib
-import http.client
-import json
 import os
 from collections.abc import Sequence
 from typing import IO
-from urllib.parse import urlencode
 
-from ...api.client import ApiError, Client, ClientError, UnixConnection
+from ...api.client import PIECE, Client
+from ...api.errors import ApiError, ClientError, NoAnswer
 
 LOAD_SECONDS = 1800  # for the manager's engine, after the last byte
 NEEDS_ALL = "the manager needs all layers"
@@ -30,17 +27,12 @@ def layers_present(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
 
 def upload(manager: str, stack: str, digest: str, file: IO[bytes]) -> None:
     """Send a file as this build of the stack. `manager`: the path of the agent's socket. Raises ClientError."""
-    target = f"/swarm-agent/v1/images/uploads?{urlencode({'stack': stack, 'tag': digest})}"
     headers = {"Content-Length": str(file.seek(0, os.SEEK_END))}
     file.seek(0)
+    pieces = iter(lambda: file.read(PIECE), b"")
     try:
-        with contextlib.closing(UnixConnection(manager, LOAD_SECONDS)) as connection:
-            connection.blocksize = 1 << 20
-            with contextlib.suppress(BrokenPipeError):  # the agent has refused it; its answer says why
-                connection.request("PUT", target, file, headers)
-            response = connection.getresponse()
-            reason = json.load(response)["message"] if response.status >= 400 else ""
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        raise ClientError(f"the upload broke off ({error}); no service was changed") from None
-    if response.status >= 400:
-        raise ClientError(f"{reason}; no service was changed")
+        Client(manager, LOAD_SECONDS).upload("/swarm-agent/v1/images/uploads", pieces, headers, stack=stack, tag=digest)
+    except NoAnswer as error:
+        raise ClientError(f"the upload broke off ({error.reason}); no service was changed") from None
+    except ApiError as error:
+        raise ClientError(f"{error.reason}; no service was changed", kind=error.kind) from None

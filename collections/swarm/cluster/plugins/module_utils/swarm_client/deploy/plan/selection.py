@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from ...api.client import ClientError
+from ...api.errors import ClientError
 from ...resources import blobs, volumes
 from ...resources.patch import labels_of, read
 from ...resources.stack_successors import PRUNE, same_data

@@ -6,7 +6,7 @@ import contextlib
 import copy
 from collections.abc import Callable
 
-from ...api.client import ApiError, ClientError
+from ...api.errors import ApiError, ClientError
 from ...resources import blobs, networks, volumes
 from ...resources.declare import ATTEMPTS, Access
 from ...resources.patch import read

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from ...api.client import ApiError, ClientError
+from ...api.errors import ApiError, ClientError
 from ...resources.patch import read
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name

@@ -15,7 +15,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-from ...api.client import ApiError, Client, ClientError
+from ...api.client import Client
+from ...api.errors import ApiError, ClientError
 from ...resources.patch import labels_of
 from ..desired import Json
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import struct
 
-from ...api.client import Client, ClientError
+from ...api.client import Client
+from ...api.errors import ClientError
 from ...resources.patch import read
 from ..desired import Json
 from ..traffic.public_ports import limited_to

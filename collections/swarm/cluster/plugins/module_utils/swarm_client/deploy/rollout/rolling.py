@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from ...api.client import Client, ClientError
+from ...api.client import Client
+from ...api.errors import ClientError
 from ...resources.patch import read
 from .. import progress
 from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove

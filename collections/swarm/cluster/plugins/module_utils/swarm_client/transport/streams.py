@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
-from swarm_client.api.client import ApiError, ClientError, UnixConnection
-from swarm_client.deploy.desired import Json
-from swarm_client.transport.connection import TIMEOUT
+from ..api.client import UnixConnection
+from ..api.errors import ClientError, parse_refusal
+from ..deploy.desired import Json
+from .connection import TIMEOUT
 
 PIECE = 64 * 1024
 STDOUT, STDERR, SYSTEM = 1, 2, 3
@@ -62,11 +63,8 @@ def open_stream(path: str, method: str, target: str, body: Json | None = None, *
         sock, response = connection.sock, http.client.HTTPResponse(connection.sock, method=method)
         response.begin()
         if response.status >= 400:
-            reason = response.read().decode(errors="replace").strip()
-            connection.close()
-            with contextlib.suppress(ValueError, KeyError, TypeError):
-                reason = json.loads(reason)["message"]
-            raise ApiError(f"{method} {target}", response.status, reason)
+            with contextlib.closing(connection):
+                raise parse_refusal(f"{method} {target}", response.status, response.read())
     except (OSError, http.client.HTTPException) as error:
         connection.close()
         raise ClientError(f"the connection was lost: {error}") from None

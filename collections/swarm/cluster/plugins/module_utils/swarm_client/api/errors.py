@@ -1,0 +1,108 @@
+"""The library's errors. Callers decide on an error's class, `status` or `kind`, and never on its words."""
+
+from __future__ import annotations
+
+import enum
+import http.client
+import json
+import re
+
+
+class Kind(enum.StrEnum):
+    """The refusals that a client handles. The agent names some in its response."""
+
+    BAD_KEY = "access-key"  # the access key was removed or has expired
+    BUSY = "busy"  # the volume has another job
+    STARTING = "starting"  # the task for a backup command is starting
+    CONFLICT = "conflict"  # another client changed the object after it was read
+    ELECTION = "election"  # the managers are electing a leader, or this manager is starting
+    NO_CLUSTER = "no-cluster"
+    WORKER = "worker"
+    ALREADY_MEMBER = "already-member"
+    NODE_UNAVAILABLE = "node-unavailable"
+    NO_TASK = "no-task"
+    USED_BY_TASK = "used-by-task"
+    NEEDS_ALL_LAYERS = "needs-all-layers"
+    UNKNOWN_ROUTE = "unknown-route"  # the agent is of an earlier release
+
+
+# Responses that must equal Swarm's, and those of earlier releases, have no kind. Only this table knows their words.
+_KINDS_BY_WORDS = (
+    (Kind.CONFLICT, (409, 500), "update out of sequence"),
+    (Kind.ELECTION, (500, 503), "Manager is being prepared or has trouble connecting|The swarm does not have a leader"),
+    (Kind.NO_CLUSTER, (503,), 'Use "docker swarm init" or "docker swarm join"'),
+    (Kind.WORKER, (503,), "not a swarm manager"),
+    (Kind.ALREADY_MEMBER, (503,), "already part of a swarm"),
+    (Kind.NODE_UNAVAILABLE, (500, 503), r"^node \S+ is not available$"),
+    (Kind.NO_TASK, (404,), "no task|No such container"),
+    (Kind.USED_BY_TASK, (400, 403, 409, 500), "in use by task"),
+    (Kind.NEEDS_ALL_LAYERS, (409,), "^the manager needs all layers"),
+    (Kind.UNKNOWN_ROUTE, (404,), "page not found$"),
+    (Kind.BUSY, (409,), r"^volume \S+ is busy with a "),  # release 0.5
+)
+
+
+class ClientError(Exception):
+    """An operation failed. Its `reason` is the `cause`, and the `remedy` if one is known. `str(error)` also names the
+    request (`call`), if there is one. `status` and `kind` are those of the agent's refusal."""
+
+    status = 0
+    no_cluster = False
+
+    def __init__(self, cause: str, call: str = "", remedy: str = "", kind: str = "") -> None:
+        self.cause, self.call, self.remedy, self.kind = cause, call, remedy, kind
+        self.reason = f"{cause}; {remedy}" if remedy else cause
+        super().__init__(f"{call}: {self.reason}" if call else self.reason)
+
+    @property
+    def text(self) -> str:
+        """The message for a person. The request would only distract from a refusal."""
+        return self.reason if self.status else str(self)
+
+
+class NoAnswer(ClientError):
+    """The response is missing or incomplete. The request may have had its effect."""
+
+
+class Unreachable(NoAnswer):
+    """Nothing listens on the socket."""
+
+    no_cluster = True  # a host without an agent is in no cluster
+
+
+class ApiError(ClientError):
+    """The server refused a request. The `cause` lacks the prefix that Docker's clients expect."""
+
+    def __init__(self, call: str, status: int, cause: str, kind: str = "", remedy: str = "") -> None:
+        cause = without_code(cause)
+        super().__init__(cause, call, remedy, kind or _infer_kind(status, cause))
+        self.status = status
+        self.conflict = self.kind == Kind.CONFLICT
+        self.no_cluster = self.kind == Kind.NO_CLUSTER
+        self.transient = self.kind == Kind.ELECTION
+
+    def __str__(self) -> str:
+        return f"{super().__str__()} (status {self.status})"
+
+
+def _infer_kind(status: int, cause: str) -> str:
+    for kind, statuses, pattern in _KINDS_BY_WORDS:
+        if status in statuses and re.search(pattern, cause):
+            return kind
+    return ""
+
+
+def parse_refusal(call: str, status: int, data: bytes) -> ApiError:
+    """Return the error for a response with this status and body."""
+    try:
+        value = json.loads(data)
+    except ValueError:
+        value = data.decode("utf-8", "replace").strip()
+    body = value if isinstance(value, dict) else {"message": value}
+    cause = body.get("cause") or body.get("message") or http.client.responses.get(status, "no reason given")
+    return ApiError(call, status, str(cause), body.get("kind", ""), body.get("remedy", ""))
+
+
+def without_code(message: str) -> str:
+    """Remove the gRPC code from the start of a message of the API. It tells people nothing."""
+    return re.sub(r"^rpc error: code = \w+ desc = ", "", message)

@@ -13,6 +13,7 @@ from typing import NoReturn
 
 from swarm_agent import __version__
 from swarm_client.api.errors import ApiError, ClientError, Kind
+from swarm_client.rules.remedies import advise_commands
 
 from .arguments import CLUSTER, FLAGS, PROJECT, add_shared, below, merge_shared, refuse_empty_targets
 from .compose_advice import ADVICE
@@ -112,7 +113,7 @@ def _remind(options: argparse.Namespace, output: Output) -> None:
 
 def _run(options: argparse.Namespace, output: Output) -> int:
     try:
-        with Session(options, output) as session:
+        with advise_commands(), Session(options, output) as session:
             code = session.call(options.run)
     except ClientError as error:
         output.error(_cause(error), error.remedy)

@@ -13,6 +13,7 @@ from rich.console import Console
 from swarm_agent import __version__
 from swarm_client.api.client import SOCKET, Client
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.remedies import advise_commands
 
 from .cluster import (
     access,
@@ -64,7 +65,8 @@ def open_client(socket: Path | str, name: str = "") -> Client:
 def execute(client: Client, arguments: argparse.Namespace, console: Console) -> None:
     """Call the command's function with the values that it names as parameters. Raises ClientError."""
     values = {**vars(arguments), "client": client, "console": console}
-    arguments.run(**{name: values[name] for name in inspect.signature(arguments.run).parameters})
+    with advise_commands():
+        arguments.run(**{name: values[name] for name in inspect.signature(arguments.run).parameters})
 
 
 def main(argv: list[str] | None = None) -> None:

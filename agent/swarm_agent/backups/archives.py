@@ -13,11 +13,11 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from pathlib import Path
 
 from swarm_agent.model.volume.volume_api import Unpacked
-from swarm_agent.model.words import one_line
 from swarm_agent.volumes import programs
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.local_volumes import LocalVolumes
 from swarm_agent.volumes.store import is_empty
+from swarm_client.rules.words import one_line
 
 from . import copies, pause, room
 from .errors import BackupError

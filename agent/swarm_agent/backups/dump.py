@@ -23,7 +23,7 @@ from typing import Any, BinaryIO
 import aiohttp
 
 from swarm_agent.engine import EngineHttp, decoded, refusal
-from swarm_agent.model.words import size_text
+from swarm_client.rules.words import size_text
 
 from . import processes, room
 from .errors import BackupError

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from swarm_agent.background import end
-from swarm_agent.model.words import size_text
+from swarm_client.rules.words import size_text
 
 from .errors import BackupError
 

@@ -17,12 +17,12 @@ import logging
 from collections.abc import Callable
 from dataclasses import replace
 
-from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.errors import CERTIFICATES_EXPIRED
 from swarm_agent.model.objects import Cluster
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.files import NodeCertificate
+from swarm_client.rules.remedies import DISASTERS_PAGE
 
 from .certificates import CertificateStore
 

@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 from swarm_agent.background import spawn
-from swarm_agent.model.words import one_line
+from swarm_client.rules.words import one_line
 
 SLICE = "swarmbuild.slice"
 """A hyphen would nest it in another slice. It is part of BuildKit's cache keys, so another name empties the cache."""

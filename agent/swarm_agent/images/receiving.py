@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_agent.engine import EngineRefusal
-from swarm_agent.model.words import size_text
 from swarm_agent.transfers.threads import in_thread
 from swarm_agent.transfers.tickets import SourceError
+from swarm_client.rules.words import size_text
 
 from .archive import EngineArchive, pack
 from .cache import LayerCache

@@ -18,9 +18,9 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.model.host.disks import SPACE, limit_of
-from swarm_agent.model.words import size_text
 from swarm_agent.pki.files import write_private
 from swarm_agent.transfers.tickets import SourceError
+from swarm_client.rules.words import size_text
 
 from .contents import Contents, Layer, check, file_name
 from .disks import room_of

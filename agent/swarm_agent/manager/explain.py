@@ -15,8 +15,8 @@ from swarm_agent.model.service.explanation import Explanation, HistoryStep, Node
 from swarm_agent.model.service.extensions import CRON, dependencies, schedule
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
-from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import counted
 
 from .orchestrator.attempts import should_restart
 from .orchestrator.defaults import restart_policy

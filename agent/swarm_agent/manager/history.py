@@ -34,9 +34,9 @@ from swarm_agent.model.stack.deployments import (
     Retired,
 )
 from swarm_agent.model.volume.project_folders import images_of
-from swarm_agent.model.words import one_line
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import one_line
 
 from .control import levels
 from .control.names import validate_object_name

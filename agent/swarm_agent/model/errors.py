@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 import msgspec
 
-from .disasters import DISASTERS_PAGE
+from swarm_client.rules.remedies import DISASTERS_PAGE
 
 WAY_TO_QUORUM = f"If half of the managers or more are lost for good, run `swarm recover`; see {DISASTERS_PAGE}."
 

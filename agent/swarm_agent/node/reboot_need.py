@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from swarm_agent.model.words import listed
+from swarm_client.rules.words import listed
 
 CORE_PACKAGES = ("kernel", "kernel-core", "kernel-rt", "glibc", "linux-firmware", "systemd", "dbus", "dbus-broker",
                  "dbus-daemon", "microcode_ctl")  # fmt: skip

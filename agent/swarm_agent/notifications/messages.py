@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.model.notification.notifications import Alert
-from swarm_agent.model.words import counted, headed
+from swarm_client.rules.words import counted, headed
 
 MAX_NAMES = 5  # of alerts that read alike
 

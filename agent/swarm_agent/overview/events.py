@@ -12,8 +12,8 @@ from swarm_agent.manager.events import Event
 from swarm_agent.manager.orchestrator.tasks import Cause, age_order, histories, predecessors
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import counted
 
 from .schema import EventRow
 from .services import host_name

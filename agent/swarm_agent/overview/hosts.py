@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.host import reboots
 from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339
-from swarm_agent.model.words import counted
+from swarm_client.rules.remedies import DISASTERS_PAGE
+from swarm_client.rules.words import counted
 
 from .schema import HostRow, Problem
 

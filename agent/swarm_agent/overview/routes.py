@@ -11,8 +11,8 @@ from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.routing.certificates import Certificate, Issuers
 from swarm_agent.model.routing.route_api import RouteStatus
 from swarm_agent.model.routing.router_state import RouterState
-from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
+from swarm_client.rules.words import counted
 
 from .rows import GroupedRows
 from .schema import Problem, RouteRow

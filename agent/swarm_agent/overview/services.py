@@ -40,8 +40,8 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.kept_folders import is_in_scratch
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
-from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import counted
 
 from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 

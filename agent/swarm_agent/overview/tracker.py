@@ -14,8 +14,8 @@ from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
 from swarm_agent.model.objects import Fault, Node, Service, Task
 from swarm_agent.model.stack.deployments import Deployment
-from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
+from swarm_client.rules.words import counted
 
 from . import disks, encryption, faults, floating, images, notifications, stalls
 from .deployments import deployments_of

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from swarm_agent.model.host.checks import DATA_PORT, LARGE_PACKETS, LINK
 from swarm_agent.model.objects import Fault
-from swarm_agent.model.words import counted
 from swarm_agent.network.plan.tables import NetworkTables
+from swarm_client.rules.words import counted
 
 from .rows import PathCause, PathKind, PathRow, PathVerdict
 from .targets import PathTarget

@@ -9,7 +9,7 @@ from pathlib import Path
 from swarm_agent.backups import room
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.host.disks import SPACE, DiskRoom, limit_of
-from swarm_agent.model.words import size_text
+from swarm_client.rules.words import size_text
 
 MEMORY_RESERVE = 256 << 20  # bytes that stay available
 LEAST_MEMORY = 256 << 20  # bytes for restic, and for a service that reserves less

@@ -14,7 +14,7 @@ from swarm_agent.model.backup.backup_labels import VERIFY_COMMAND, VERIFY_START
 from swarm_agent.model.backup.proof_messages import ProofResult, ServiceTrial
 from swarm_agent.model.backup.proofs import ProofVerdict
 from swarm_agent.model.volume.volume_labels import says_replicated
-from swarm_agent.model.words import counted, listed
+from swarm_client.rules.words import counted, listed
 
 MANY = 10
 """Fewer new files may be a lock, a log and the like. A database of one file then gets a weak result, and no failure."""

@@ -26,8 +26,8 @@ from typing import IO, Generic, TypeVar
 import msgspec
 
 from swarm_agent.model.transfers import AnswerHeader, Ticket
-from swarm_agent.model.words import size_text
 from swarm_agent.pki.authority import identity_of_der
+from swarm_client.rules.words import size_text
 
 from . import tickets
 from .threads import in_thread, threadsafe

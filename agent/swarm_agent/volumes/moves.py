@@ -32,9 +32,9 @@ import msgspec
 from swarm_agent.engine import EngineError, EngineRefusal
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.volume.volume_messages import MovePhase, MoveProgress, NeededImage, Transfer
-from swarm_agent.model.words import size_text
 from swarm_agent.pki.files import write_private
 from swarm_agent.transfers.tunnel import Tunnel
+from swarm_client.rules.words import size_text
 
 from . import programs, rsync
 from .errors import VolumeBusy, VolumeError

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import time
-
 from rich.console import Console
 
-from swarm_agent.model.words import size_text
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.api.polling import ignore, poll
+from swarm_client.resources.backup_jobs import ID, JobFailed, Jobs
+from swarm_client.resources.volumes import path_of
+from swarm_client.rules.words import moment_text, size_text
 
-from . import backup_jobs as jobs
 from . import recover
-from .backup_jobs import Json
 from .console import ask_consent
-from .volume_tasks import await_tasks
+from .volume_text import age, await_tasks, place
 
 
 def add_commands(actions: Commands) -> None:
@@ -46,18 +46,19 @@ def backup(client: Client, console: Console, name: str, init: bool, cancel: bool
     The backup goes on if you interrupt this command.
     """
     if cancel:
-        client.delete(jobs.path(name, "backups"))
+        client.delete(path_of(name, "backups"))
         console.print(f"{name}: cancelled")
         return
-    started = jobs.start(client, console, name, "backups", {"Init": init})
+    jobs = Jobs(client, tell=console.print)
+    started = jobs.start(name, "backups", {"Init": init})
     errors = []
-    for volume in sorted(started["Volumes"], key=lambda volume: volume != name):
-        outcome = jobs.wait(client, console, volume, started["Job"])
-        if written := outcome.get("Snapshot"):
-            console.print(f"{volume}: saved {size_text(written['Size'])} as backup {written['ID'][: jobs.ID]}")
-        if outcome.get("Error"):
-            errors.append(f"{volume}: {outcome['Error']}")
-        elif warning := client.get(jobs.path(volume, "backups"))["Health"].get("Warning"):
+    for volume in sorted(started.volumes, key=lambda volume: volume != name):
+        outcome = jobs.await_outcome(volume, started.job)
+        if written := outcome.snapshot:
+            console.print(f"{volume}: saved {size_text(written.size)} as backup {written.short_id}")
+        if outcome.error:
+            errors.append(f"{volume}: {outcome.error}")
+        elif warning := client.get(path_of(volume, "backups"))["Health"].get("Warning"):
             console.print(f"Warning: {warning}")
     if errors:
         raise ClientError("\n".join(errors))
@@ -65,20 +66,20 @@ def backup(client: Client, console: Console, name: str, init: bool, cancel: bool
 
 def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
     """List the backups in a volume's repository, newest first."""
-    if not (running := client.get(jobs.path(name, "backups")).get("Job")) or running["Action"] == "list":
-        jobs.refresh(client, Console(quiet=True) if as_json else console, name)
-    found = client.get(jobs.path(name, "backups"))
+    if not (running := client.get(path_of(name, "backups")).get("Job")) or running["Action"] == "list":
+        Jobs(client, tell=ignore if as_json else console.print).refresh(name)
+    found = client.get(path_of(name, "backups"))
     if as_json:
         console.print_json(data=found)
         return
     console.print(_table(found))
     console.print(f"\nRepository: {found['Repository']}")
     for copy in found.get("Copies", ()):
-        console.print(f"  {jobs.place(copy)}")
+        console.print(f"  {place(copy)}")
     if job := found.get("Job"):
-        console.print(f"A {job['Action']} runs since {jobs.moment(job['StartedAt'])}. The list is from before it.")
+        console.print(f"A {job['Action']} runs since {moment_text(job['StartedAt'])}. The list is from before it.")
     if next_at := found["Health"].get("NextAt"):
-        console.print(f"Next backup: {jobs.moment(next_at)}")
+        console.print(f"Next backup: {moment_text(next_at)}")
     for text in filter(None, map(found["Health"].get, ("Problem", "Warning"))):
         console.print(f"Warning: {text}")
 
@@ -89,11 +90,11 @@ def _table(found: Json) -> TextTable:
         note = "" if one.get("Series") == found["Series"] else "earlier data of this name"
         if host := one.get("Hostname"):
             note = "; ".join(filter(None, (note, f"only on {host}")))
-        if place := "the off-site copy" if one.get("Offsite") else one.get("Repository"):
-            note = "; ".join(filter(None, (note, f"in {place}")))
+        if repository := "the off-site copy" if one.get("Offsite") else one.get("Repository"):
+            note = "; ".join(filter(None, (note, f"in {repository}")))
         note = "; ".join(filter(None, (note, found.get("Notes", {}).get(one["ID"]))))
-        when = jobs.moment(one["Time"]), jobs.age(one["Time"])
-        table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
+        when = moment_text(one["Time"]), age(one["Time"])
+        table.add_row(one["ID"][:ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
     return table
 
 
@@ -105,35 +106,35 @@ def restore(client: Client, console: Console, name: str, snapshot: str, to: str,
     The output of a backup command can only go to a new volume, as the file `dump`; `volume dump` prints it.
     """
     request: Json = {"Snapshot": snapshot, "To": to, "Node": node}
+    jobs = Jobs(client, tell=console.print)
     try:
-        jobs.refresh(client, console, name, node)
-    except ClientError as error:
-        if not snapshot or error.status:
+        jobs.refresh(name, node)
+    except JobFailed as error:
+        if not snapshot:
             raise
         console.print(f"Warning: {error.text}")  # the named backup may be in a place that has answered
-    plan = client.post(jobs.path(name, "restore"), {**request, "DryRun": True})
-    what, host = jobs.described(plan["Snapshot"]), plan["Hostname"]
-    request |= {"Snapshot": plan["Snapshot"]["ID"]}
+    plan = jobs.plan_restore(name, request)
+    request |= {"Snapshot": plan.snapshot.id}
     if not to:
-        console.print(f"Volume {name} on {host} goes back to {what}.")
+        console.print(f"Volume {name} on {plan.hostname} goes back to {plan.snapshot}.")
         console.print("Its tasks restart without what they wrote since then. The present data is set aside.")
-        for warning in plan.get("Warnings", ()):
+        for warning in plan.warnings:
             console.print(f"Warning: {warning}")
         ask_consent("Restore it?", given=yes)
-        request |= {"ReplaceGeneration": plan.get("Generation", 0)}
-    host = jobs.run(client, console, name, "restore", request)["Hostname"]
-    inside = ", as the file `dump`" if plan["Snapshot"]["Dump"] else ""
-    console.print(f"{to or name} on {host} holds {what}{inside}")
+        request |= {"ReplaceGeneration": plan.generation}
+    host = jobs.run(name, "restore", request).hostname
+    inside = ", as the file `dump`" if plan.snapshot.dump else ""
+    console.print(f"{to or name} on {host} holds {plan.snapshot}{inside}")
     await_tasks(client, console, [to or name], "the backup is restored")
 
 
 def handover(client: Client, console: Console, node: str, wait: int) -> None:
     """Wait until a drained host has passed on its copies of the repository `cluster`. remove_node.yml runs this."""
-    deadline = time.monotonic() + wait
-    while left := client.get(join_path("/swarm-agent/v1/handover", node)):
-        if time.monotonic() > deadline:
-            raise ClientError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
-        time.sleep(1)
+    for _waited in poll(wait, 1):
+        if not (left := client.get(join_path("/swarm-agent/v1/handover", node))):
+            break
+    else:
+        raise ClientError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
     warnings = client.get("/swarm-agent/v1/volume-warnings", node=node)
     in_folders = [it["Text"] for it in warnings if it.get("Backups")]
     for text in in_folders:

@@ -9,12 +9,12 @@ from rich.console import Console
 
 from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
 from swarm_agent.model.service.extensions import REBALANCE
-from swarm_agent.model.words import counted
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.cluster import set_labels
+from swarm_client.rules.words import counted
 
 from . import quorum
 from .encryption import show_encryption

@@ -20,12 +20,12 @@ from rich.console import Console
 
 from swarm_agent.model.image.images import SHARING
 from swarm_agent.model.levels import V0_6
-from swarm_agent.model.words import counted, size_text
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.cluster import set_labels
+from swarm_client.rules.words import counted, size_text
 
 ID = 12  # characters of an image's id that are shown
 

@@ -6,10 +6,10 @@ from typing import Any
 
 from rich.console import Console
 
-from swarm_agent.model.disasters import DISASTERS_PAGE
-from swarm_agent.model.words import one_line
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError, Kind
+from swarm_client.rules.remedies import DISASTERS_PAGE
+from swarm_client.rules.words import one_line
 
 _STYLES = {"bad": "red", "warning": "yellow", "ok": ""}
 _LONGEST = 2000

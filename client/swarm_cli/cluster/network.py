@@ -12,11 +12,11 @@ from dnslib import QTYPE, RR, DNSError, DNSRecord
 from rich.console import Console
 
 from swarm_agent.identity.settings import SettingsError, load
-from swarm_agent.model.words import counted
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.words import counted
 
 from .encryption import of_this_host
 

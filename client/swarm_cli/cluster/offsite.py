@@ -14,21 +14,21 @@ import secrets
 import sys
 import time
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 
 from swarm_agent.model.backup.backups import STATE
 from swarm_agent.model.backup.offsite import MAX_SECRET, PATH, read_address
-from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
+from swarm_client.api import polling
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.remedies import DISASTERS_PAGE
+from swarm_client.rules.words import moment_text
 
-from . import backup_jobs as jobs
-
-Json = dict[str, Any]
+from .volume_text import age
 
 
 def add_commands(commands: Commands) -> None:
@@ -188,7 +188,7 @@ def _wait(client: Client, console: Console) -> Json:
         try:
             found, answered = _read(client), time.monotonic()
         except ClientError as error:
-            if time.monotonic() > answered + jobs.PATIENCE:
+            if time.monotonic() > answered + polling.PATIENCE:
                 raise ClientError(f"{error.text}; the copy goes on, see swarm offsite status") from None
         else:
             if not found["Repository"]:
@@ -199,7 +199,7 @@ def _wait(client: Client, console: Console) -> Json:
             for line in sorted({f"{_name(it)}: {it['Step']}" for it in found["Copies"] if it.get("Step")} - told):
                 console.print(line)
                 told.add(line)
-        time.sleep(jobs.POLL)
+        time.sleep(0.3)
 
 
 def _name(copy: Json) -> str:
@@ -213,7 +213,7 @@ def _show(console: Console, found: Json) -> None:
     for copy in found["Copies"]:
         last = copy.get("Last")
         if copy["State"] != "uncovered":
-            newest = f"{jobs.moment(last['Time'])} ({jobs.age(last['Time'])} old)" if last else "none"
+            newest = f"{moment_text(last['Time'])} ({age(last['Time'])} old)" if last else "none"
             table.add_row(_name(copy), copy["State"], newest)
     console.print(table)
     for copy in found["Copies"]:

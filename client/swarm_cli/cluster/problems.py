@@ -8,9 +8,9 @@ from typing import Any
 from rich.console import Console
 
 from swarm_agent.model.levels import V0_7
-from swarm_agent.model.words import counted, headed
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, NoAnswer
+from swarm_client.rules.words import counted, headed
 
 WARNING, ERROR = "warning", "error"
 

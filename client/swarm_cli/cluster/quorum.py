@@ -8,9 +8,9 @@ from typing import Any
 from rich.console import Console
 
 from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
-from swarm_agent.model.words import counted
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.words import counted
 
 PATH = "/swarm-agent/v1/quorum"
 ELECTION = 3.0  # seconds that the managers may need to replace a leader

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from rich.console import Console
 
-from swarm_agent.model.disasters import DISASTERS_PAGE
-from swarm_agent.model.words import counted
 from swarm_cli.verbs import Commands, add_verb
-from swarm_client.api.client import Client, join_path
+from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.operations import volume_recovery
+from swarm_client.operations.volume_recovery import LostVolume, Way
+from swarm_client.resources.backup_jobs import Jobs
+from swarm_client.rules.remedies import DISASTERS_PAGE
+from swarm_client.rules.words import counted
 
-from . import backup_jobs as jobs
-from .backup_jobs import Json
 from .console import ask_consent
-from .volume_tasks import await_tasks
-from .volume_watch import settled
+from .volume_text import await_tasks
 
 
 def add_commands(actions: Commands) -> None:
@@ -33,131 +33,59 @@ def recover(client: Client, console: Console, lost: str, node: str, empty: bool,
     With --empty, a volume whose backup is a command's output gets it in a second volume, NAME-dump-ID.
     Run the command again if it was interrupted or left volumes behind. It waits until the tasks run.
     """
-    owned = _read_plan(client, lost, node)
-    problems = _search(client, console, owned)
-    plan = [_decided(entry, problems.get(entry["Volume"], ""), empty) for entry in _still_lost(client, lost, node)]
-    if not owned and not plan:
+    jobs, owned = Jobs(client, tell=console.print), volume_recovery.read_plan(client, lost, node)
+    if not owned:
         console.print(f"{lost} owns no volume")
         return
+    plan = volume_recovery.search_backups(jobs, lost, node, owned)
+    obstacles = {entry.volume: entry.find_obstacle(may_start_empty=empty) for entry in plan}
     for entry in plan:
-        console.print(f"{entry['Volume']}: {_intent(entry)}")
-        for warning in (*entry.get("Warnings", ()), *entry.get("MissingImages", ())):
-            if warning not in entry["Problem"]:
+        console.print(f"{entry.volume}: {_describe_intent(entry, obstacles[entry.volume])}")
+        for warning in (*entry.warnings, *entry.missing_images):
+            if warning not in obstacles[entry.volume]:
                 console.print(f"  Warning: {warning}")
-    possible = [entry for entry in plan if not entry.get("Problem")]
-    if possible:
+    if possible := [entry for entry in plan if not obstacles[entry.volume]]:
         console.print(f"All later changes are lost. {lost} must be switched off: if it is only cut off, its tasks run.")
         ask_consent(f"Recover {counted(len(possible), 'volume')}?", given=yes)
     for entry in possible:
         try:
-            _carry_out(client, console, lost, entry)
+            volume_recovery.recover_volume(jobs, lost, entry)
         except ClientError as error:
-            entry["Problem"] = error.text
-            console.print(f"{entry['Volume']}: not recovered: {error.text}")
-    if left := [entry["Volume"] for entry in plan if entry.get("Problem")]:
-        _advise_empty(console, lost, plan)
+            obstacles[entry.volume] = error.text
+            console.print(f"{entry.volume}: not recovered: {error.text}")
+        else:
+            console.print(f"{entry.volume}: {_describe_result(entry)}")
+    if left := [name for name, obstacle in obstacles.items() if obstacle]:
+        for entry in (it for it in plan if it.way is Way.EMPTY and not empty):
+            console.print(_advise_empty(lost, entry))
         count = f"{len(left)} of {counted(len(plan), 'volume')}"
         raise ClientError(f"{count} not recovered: {', '.join(left)}", remedy=f"see {DISASTERS_PAGE}")
     done = "the volumes have new owners"
-    if missing := [text for entry in plan for text in entry.get("MissingImages", ())]:
+    if missing := [text for entry in plan for text in entry.missing_images]:
         raise ClientError(f"{done}, but {'; '.join(dict.fromkeys(missing))}")
-    await_tasks(client, console, sorted({entry["Volume"] for entry in (*owned, *plan)}), done)
+    await_tasks(client, console, [entry.volume for entry in owned], done)
 
 
-def _read_plan(client: Client, lost: str, node: str = "") -> list[Json]:
-    return list(client.get(join_path("/swarm-agent/v1/recovery", lost), node=node))
+def _advise_empty(lost: str, entry: LostVolume) -> str:
+    advice = f"As a last resort, swarm volume recover {lost} --empty starts {entry.volume} without data."
+    if entry.dump_volume:
+        advice += f" Its dump goes into volume {entry.dump_volume}; stop its clients until you have loaded that."
+    return advice
 
 
-def _still_lost(client: Client, lost: str, node: str) -> list[Json]:
-    """The restore of an interrupted run may have ended meanwhile, and with it the last trace of a removed node."""
-    try:
-        return _read_plan(client, lost, node)
-    except ClientError as error:
-        if error.status != 404:
-            raise
-        return []
+def _describe_intent(entry: LostVolume, obstacle: str) -> str:
+    if obstacle:
+        return f"cannot be recovered: {obstacle}"
+    if entry.way is Way.ADOPT:
+        return f"goes to {entry.hostname}, which has its data"
+    if entry.way is Way.RESTORE:
+        return f"goes to {entry.hostname}, from {entry.snapshot}" + (f" in {entry.place}" if entry.place else "")
+    beside = f"; {entry.snapshot} goes into volume {entry.dump_volume}" if entry.dump_volume else ""
+    return f"starts EMPTY on {entry.hostname}{beside}"
 
 
-def _search(client: Client, console: Console, plan: list[Json]) -> dict[str, str]:
-    """Let the cluster look for the backups of all volumes at once. Returns the failures by volume."""
-    started, problems = {}, {}
-    for entry in (it for it in plan if it["Configured"]):
-        name = entry["Volume"]
-        try:
-            started[name] = jobs.start(client, console, name, "backups/refresh", {"Node": entry["NodeID"]})["Job"]
-        except ClientError as error:
-            problems[name] = error.text
-    for name, job in started.items():
-        try:
-            problems[name] = jobs.wait(client, console, name, job).get("Error", "")
-        except ClientError as error:
-            problems[name] = error.text
-    return problems
-
-
-def _decided(entry: Json, failure: str, empty: bool) -> Json:
-    """The entry with all that stops it as its `Problem`. `NeedsEmpty`: only the lack of a backup does."""
-    snapshot = entry.get("Snapshot")
-    if entry.get("Intact"):
-        return {**entry, "Problem": ""}
-    problem = failure or entry.get("Problem", "")
-    if problem or empty or (snapshot is not None and not snapshot["Dump"]):
-        return {**entry, "Problem": problem}
-    lack = f"it has only {jobs.described(snapshot)}" if snapshot else "it has no backup of its present data"
-    return {**entry, "Problem": entry.get("Lack") or lack, "NeedsEmpty": True}
-
-
-def _advise_empty(console: Console, lost: str, plan: list[Json]) -> None:
-    """The last advice. It is not given for a volume while a place that may have its backups fails to answer."""
-    for entry in (it for it in plan if it.get("NeedsEmpty")):
-        advice = f"As a last resort, swarm volume recover {lost} --empty starts {entry['Volume']} without data."
-        if entry.get("Snapshot"):
-            advice += f" Its dump goes into volume {_dump_volume(entry)}; stop its clients until you have loaded that."
-        console.print(advice)
-
-
-def _dump_volume(entry: Json) -> str:
-    return f"{entry['Volume']}-dump-{entry['Snapshot']['ID'][: jobs.ID]}"
-
-
-def _intent(entry: Json) -> str:
-    snapshot = entry.get("Snapshot")
-    if entry["Problem"]:
-        return f"cannot be recovered: {entry['Problem']}"
-    if entry.get("Intact"):
-        return f"goes to {entry['Hostname']}, which has its data"
-    if snapshot is not None and not snapshot["Dump"]:
-        place = f" in {entry['Place']}" if entry.get("Place") else ""
-        return f"goes to {entry['Hostname']}, from {jobs.described(snapshot)}{place}"
-    beside = f"; {jobs.described(snapshot)} goes into volume {_dump_volume(entry)}" if snapshot else ""
-    return f"starts EMPTY on {entry['Hostname']}{beside}"
-
-
-def _check_still_lost(client: Client, lost: str, entry: Json) -> None:
-    """The consent holds only for the data of a host that is still lost."""
-    generations = {it["Volume"]: it["Generation"] for it in _read_plan(client, lost)}
-    if generations.get(entry["Volume"]) != entry["Generation"]:
-        raise ClientError("it has changed meanwhile")
-
-
-def _carry_out(client: Client, console: Console, lost: str, entry: Json) -> None:
-    name, host, snapshot = entry["Volume"], entry["Hostname"], entry.get("Snapshot")
-    _check_still_lost(client, lost, entry)
-    if entry.get("Intact"):
-        adopted = client.post(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Generation": entry["Generation"]})
-        settled(client, name, adopted["Generation"])
-        console.print(f"{name}: recovered on {host}")
-        return
-    if snapshot is not None:
-        request = {"Snapshot": snapshot["ID"], "Node": entry["NodeID"]}
-        if not snapshot["Dump"]:
-            jobs.run(client, console, name, "restore", {**request, "ReplaceGeneration": entry["Generation"]})
-            console.print(f"{name}: recovered on {host}")
-            return
-        if _dump_volume(entry) not in [volume["Name"] for volume in client.get("/swarm-agent/v1/volumes")]:
-            jobs.run(client, console, name, "restore", {**request, "To": _dump_volume(entry)})
-            _check_still_lost(client, lost, entry)
-    adopted = client.post(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Empty": True, "Force": True})
-    settled(client, name, adopted["Generation"])
-    advice = f"; load the file `dump` of volume {_dump_volume(entry)}, unless replicas refill it" if snapshot else ""
-    console.print(f"{name}: starts empty on {host}{advice}")
+def _describe_result(entry: LostVolume) -> str:
+    if entry.way is not Way.EMPTY:
+        return f"recovered on {entry.hostname}"
+    advice = f"; load the file `dump` of volume {entry.dump_volume}, unless replicas refill it"
+    return f"starts empty on {entry.hostname}{advice if entry.dump_volume else ''}"

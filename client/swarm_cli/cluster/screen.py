@@ -17,7 +17,7 @@ from rich.cells import cell_len
 from rich.text import Text
 
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.words import counted
+from swarm_client.rules.words import counted
 
 State = dict[str, Any]
 """The response of GET /swarm-agent/v1/ui/state."""

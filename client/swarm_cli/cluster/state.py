@@ -20,10 +20,11 @@ from swarm_agent.model.errors import ClusterError
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.backup_jobs import ID
 
 from . import backup as volume_backups
-from . import backup_jobs as jobs
 from .state_file import VARIABLE, add_actions, inspect, secret_of, show
+from .volume_text import age
 
 PLAN = "/swarm-agent/v1/state-backups"
 
@@ -108,7 +109,7 @@ def fetch(
         raise ClientError(str(error)) from None
     for text in unread:
         console.print(f"Warning: {text}")
-    console.print(f"State backup {found.id[: jobs.ID]} is {jobs.age(found.time)} old.")
+    console.print(f"State backup {found.id[:ID]} is {age(found.time)} old.")
     show(file, *inspect(file, password), console)
 
 

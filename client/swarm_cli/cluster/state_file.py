@@ -9,7 +9,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from swarm_agent.model.words import counted
 from swarm_agent.store.archive import ArchiveError, ArchiveHead, read
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
@@ -17,6 +16,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.words import counted
 
 VARIABLE = "SWARMCTL_PASSPHRASE"
 

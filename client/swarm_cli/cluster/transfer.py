@@ -20,16 +20,20 @@ from swarm_agent.model.levels import V0_6
 from swarm_agent.model.volume.volume_api import Unpacked, VolumeInfo
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volumes import VolumeState
-from swarm_agent.model.words import size_text
 from swarm_cli.verbs import Commands, add_verb
+from swarm_client.api import polling
+from swarm_client.api.answers import Json
 from swarm_client.api.client import PIECE, Client, join_path
 from swarm_client.api.errors import ClientError, NoAnswer
+from swarm_client.api.polling import poll
+from swarm_client.operations import volume_changes
+from swarm_client.resources.backup_jobs import Jobs
+from swarm_client.resources.volumes import PATH, path_of
+from swarm_client.rules.words import size_text
 
-from . import backup_jobs as jobs
 from . import local_archives
 from .console import ask_consent, console_for
-from .volume_tasks import await_tasks
-from .volume_watch import PATH, PATIENCE, POLL, path_of, read_info, settled
+from .volume_text import await_tasks
 
 SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it copies or syncs a large volume
 
@@ -105,14 +109,14 @@ def import_(client: Client, console: Console, name: str, source: str, node: str,
     except ClientError as error:
         raise ClientError(f"{error.text}; volume {name} was not changed") from None
     unpacked = msgspec.convert(answer, Unpacked)
-    done = settled(client, name, _adopt(client, volume, host["ID"], unpacked.copy).generation)
+    done = volume_changes.await_arrival(client, _adopt(client, volume, host["ID"], unpacked.copy))
     console.print(f"{name} on {done.hostname} holds {size_text(unpacked.size)}, which belong to user {unpacked.uid}")
     if unpacked.former_uid not in (0, unpacked.uid) and not owner:
         console.print(f"Warning: the former data belonged to user {unpacked.former_uid}. See --owner.")
     await_tasks(client, console, [name], "the files are imported")
 
 
-def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], term: str) -> jobs.Json:
+def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], term: str) -> Json:
     if volume.move is not None:
         raise ClientError(f"volume {volume.name} is moving", remedy="try again afterwards")
     if volume.state == "unavailable" and not term:
@@ -120,7 +124,7 @@ def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], ter
             f"the host of volume {volume.name} is down", remedy="if it is lost, choose another with --node"
         )
     if term or volume.node_id:
-        chosen: jobs.Json = client.get(join_path("/nodes", term or volume.node_id))
+        chosen: Json = client.get(join_path("/nodes", term or volume.node_id))
         if volume.node_id not in ("", chosen["ID"]) and volume.state != "unavailable":
             raise ClientError(
                 f"volume {volume.name} is imported on its owner, {volume.hostname}", remedy="move it first"
@@ -152,22 +156,23 @@ def _intent(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], host:
     return f"Volume {name} is new, on {host}. Services that mount exactly this name will find these files."
 
 
-def _adopt(client: Client, volume: VolumeInfo, node_id: str, copy: str) -> VolumeInfo:
+def _adopt(client: Client, volume: VolumeInfo, node_id: str, copy: str) -> volume_changes.Volume:
     """The leader knows the copy after the host's next report."""
-    request = {"Node": node_id, "Copy": copy, "Force": True, "Generation": volume.generation}
-    deadline = time.monotonic() + PATIENCE
-    while True:
+    for _waited in poll(polling.PATIENCE):
         try:
-            return read_info(client.post(f"{path_of(volume.name)}/adopt", request))
+            return volume_changes.adopt(
+                client, volume.name, node_id, copy=copy, force=True, generation=volume.generation
+            )
         except ClientError as error:
-            if error.status != 404 or time.monotonic() > deadline:
-                later = f"swarm volume adopt {volume.name} {node_id} --copy {copy} --force"
-                raise ClientError(f"{error.text}. The files are on the host; to use them, run: {later}") from None
-        time.sleep(POLL)
+            refusal = error
+            if error.status != 404:
+                break
+    later = f"swarm volume adopt {volume.name} {node_id} --copy {copy} --force"
+    raise ClientError(f"{refusal.text}. The files are on the host; to use them, run: {later}")
 
 
 def _download(client: Client, name: str, **query: str) -> Iterator[bytes]:
-    volume = read_info(client.get(path_of(name)))
+    volume = msgspec.convert(client.get(path_of(name)), VolumeInfo)
     if volume.state != VolumeState.READY:
         raise ClientError(volume.problem or f"volume {name} is {volume.state}; try again when it is ready")
     path = _archive(volume.node_id, name)
@@ -204,21 +209,20 @@ def dump(client: Client, name: str, snapshot: str) -> None:
     local_archives.check_target(local_archives.PIPE)
     _require_level(client)
     temporary = f"{name[:200]}-dump-{secrets.token_hex(3)}"
-    jobs.refresh(client, _aside(), name)
-    chosen = client.post(jobs.path(name, "restore"), {"Snapshot": snapshot, "To": temporary, "DryRun": True})[
-        "Snapshot"
-    ]
-    if not chosen["Dump"]:
-        raise ClientError(f"{jobs.described(chosen)} has files", remedy="restore it with --to, and export that volume")
-    _aside().print(f"{name}: {jobs.described(chosen)}")
+    jobs = Jobs(client, tell=_aside().print)
+    jobs.refresh(name)
+    chosen = jobs.plan_restore(name, {"Snapshot": snapshot, "To": temporary}).snapshot
+    if not chosen.dump:
+        raise ClientError(f"{chosen} has files", remedy="restore it with --to, and export that volume")
+    _aside().print(f"{name}: {chosen}")
     try:
-        jobs.run(client, _aside(), name, "restore", {"Snapshot": chosen["ID"], "To": temporary})
+        jobs.run(name, "restore", {"Snapshot": chosen.id, "To": temporary})
         with tarfile.open(fileobj=local_archives.Pieces(_download(client, temporary)), mode="r|") as archive:
             for file in filter(None, map(archive.extractfile, archive)):
                 local_archives.write(local_archives.PIPE, iter(partial(file.read, PIECE), b""))
     finally:
         with contextlib.suppress(ClientError):
-            if (client.get(jobs.path(name, "backups")).get("Job") or {}).get("To") == temporary:
-                client.delete(jobs.path(name, "backups"))
+            if (client.get(path_of(name, "backups")).get("Job") or {}).get("To") == temporary:
+                client.delete(path_of(name, "backups"))
         with contextlib.suppress(ClientError):  # it may not exist yet
             client.delete(path_of(temporary))

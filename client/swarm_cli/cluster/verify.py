@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+from dataclasses import replace
 
 import msgspec
 from rich.console import Console
@@ -12,8 +12,10 @@ from swarm_agent.model.backup.proofs import ProofHealth, ProofOutcome, ProofVerd
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-
-from . import backup_jobs as jobs
+from swarm_client.operations import volume_proof
+from swarm_client.resources.backup_jobs import ID, Jobs
+from swarm_client.resources.volumes import path_of
+from swarm_client.rules.words import moment_text
 
 
 def add_commands(actions: Commands) -> None:
@@ -33,7 +35,7 @@ def verify(client: Client, console: Console, name: str, node: str, last: bool, c
     The proof goes on if you interrupt this command.
     """
     if cancel:
-        client.delete(jobs.path(name, "proof"))
+        client.delete(path_of(name, "proof"))
         console.print(f"{name}: cancelled")
         return
     steps = Console(quiet=True) if as_json else console
@@ -44,44 +46,22 @@ def verify(client: Client, console: Console, name: str, node: str, last: bool, c
 
 
 def _prove(client: Client, console: Console, name: str, node: str) -> ProofOutcome:
-    started = jobs.start(client, console, name, "proof", {"Node": node})
-    backup = jobs.described(started["Snapshot"] | ({"Dump": False} if name == STATE else {}))
-    console.print(f"{name}: proving {backup} on {started['Hostname']}")
-    phase = ""
-    while True:
-        health = _read(client, name)
-        if health.last is not None and health.last.run == started["Job"]:
-            return health.last
-        if health.run is None or health.run.id != started["Job"]:
-            raise ClientError("the proof's result is not known", remedy=f"see swarm volume verify {name} --last")
-        if health.run.phase != phase:
-            phase = health.run.phase
-            console.print(f"{name}: {phase}")
-        time.sleep(jobs.POLL)
-
-
-def _read(client: Client, name: str) -> ProofHealth:
-    """It outlasts an election."""
-    deadline = time.monotonic() + jobs.PATIENCE
-    while True:
-        try:
-            return msgspec.convert(client.get(jobs.path(name, "proof")), ProofHealth)
-        except ClientError as error:
-            if time.monotonic() > deadline:
-                advice = f"the proof may still run, see swarm volume verify {name} --last"
-                raise ClientError(f"{error.text}; {advice}") from None
-            time.sleep(1)
+    jobs = Jobs(client, tell=console.print)
+    started = volume_proof.start_proof(jobs, name, node)
+    backup = replace(started.snapshot, dump=False) if started.snapshot and name == STATE else started.snapshot
+    console.print(f"{name}: proving {backup} on {started.hostname}")
+    return msgspec.convert(volume_proof.await_proof(jobs, name, started.job).json, ProofOutcome)
 
 
 def _last(client: Client, console: Console, name: str) -> ProofOutcome:
-    health = msgspec.convert(client.get(jobs.path(name, "proof")), ProofHealth)
+    health = msgspec.convert(client.get(path_of(name, "proof")), ProofHealth)
     outcome = health.failure or health.proven or health.last
-    console.print(f"Next proof: {jobs.moment(health.next_at) if health.next_at else 'only on demand'}")
+    console.print(f"Next proof: {moment_text(health.next_at) if health.next_at else 'only on demand'}")
     if health.state == "overdue":
         console.print(f"Warning: {health.problem}")
     if outcome is None:
         raise ClientError(f"no backup of {name} has been proven", remedy=f"run swarm volume verify {name}")
-    console.print(f"Last proof: {jobs.moment(outcome.ended_at)}")
+    console.print(f"Last proof: {moment_text(outcome.ended_at)}")
     return outcome
 
 
@@ -99,6 +79,6 @@ def _show(console: Console, name: str, outcome: ProofOutcome) -> None:
         )
     if not outcome.verdict.is_success or outcome.snapshot is None:
         raise ClientError(f"{name}: {outcome.text}")
-    backup = outcome.snapshot.id[: jobs.ID]
+    backup = outcome.snapshot.id[:ID]
     console.print(f"{name}: {outcome.hostname} restored backup {backup} in {outcome.restore_seconds:.1f} s")
     console.print(f"{name}: {outcome.verdict}: {outcome.text}")

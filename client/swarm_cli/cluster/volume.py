@@ -13,25 +13,27 @@ from __future__ import annotations
 
 import json
 import time
+from dataclasses import replace
 
 import msgspec
-from msgspec.structs import replace
 from rich.console import Console
 
 from swarm_agent.model.volume.volume_api import DataWarning, MoveInfo, VolumeInfo, duration_text
 from swarm_agent.model.volume.volume_labels import KEEP_OLD, LABEL, LOCAL, MANAGED
 from swarm_agent.model.volume.volume_messages import MovePhase
 from swarm_agent.model.volume.volumes import VolumeState
-from swarm_agent.model.words import size_text
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+from swarm_client.api import polling
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError
+from swarm_client.operations import volume_changes
+from swarm_client.operations.volume_changes import Move, Volume, await_arrival, await_group
 from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.volumes import PATH, path_of
+from swarm_client.rules.words import moment_text, size_text
 
-from . import backup, backup_jobs, transfer, verify, volume_safety
-from .volume_tasks import await_tasks
-from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
+from . import backup, transfer, verify, volume_safety
+from .volume_text import await_tasks, place
 
 PROGRESS_EVERY = 2.0  # seconds between lines of progress
 
@@ -105,7 +107,7 @@ def inspect(client: Client, console: Console, name: str, as_json: bool) -> None:
     if as_json:
         console.print(json.dumps(answer, indent=2, ensure_ascii=False))
         return
-    it, table = read_info(answer), TextTable()
+    it, table = msgspec.convert(answer, VolumeInfo), TextTable()
     last = it.last_move
     outcome = f"{last.source} to {last.target}, {_time(last.ended_at)}: {last.error or 'done'}" if last else ""
     for title, text in (
@@ -137,8 +139,8 @@ def _copies(volume: VolumeInfo) -> TextTable:
     table = TextTable("COPY ON", "ID", "SIZE", "CHANGED", "KEPT UNTIL", "PLACE")
     for it in volume.copies:
         until = _time(it.keep_until) or "you delete it"
-        place = (it.path or "engine volume") + (" (from a failed move; may be incomplete)" if it.incomplete else "")
-        table.add_row(it.hostname, it.id, _size(it.size), _time(it.changed_at), until, place)
+        where = (it.path or "engine volume") + (" (from a failed move; may be incomplete)" if it.incomplete else "")
+        table.add_row(it.hostname, it.id, _size(it.size), _time(it.changed_at), until, where)
     return table
 
 
@@ -147,14 +149,14 @@ def _size(size: int) -> str:
 
 
 def _time(text: str) -> str:
-    return f"{text[:19].replace('T', ' ')} UTC" if text else ""
+    return moment_text(text) if text else ""
 
 
 def _state(volume: VolumeInfo) -> str:
     return f"moving to {volume.move.target}: {_progress(volume.move)}" if volume.move is not None else volume.state
 
 
-def _progress(move: MoveInfo) -> str:
+def _progress(move: MoveInfo | Move) -> str:
     amount = f" {size_text(move.copied)} of {size_text(move.size)}" if move.phase == MovePhase.COPY else ""
     if move.expected_stop:
         amount += f"; the last copy should take {duration_text(move.expected_stop)}"
@@ -169,12 +171,12 @@ def move(client: Client, console: Console, name: str, node: str, cancel: bool, d
     Volumes that share a task with it move too. The command returns when the tasks run again.
     The move goes on if you interrupt it."""
     if cancel:
-        kept = read_info(client.delete(f"{path_of(name)}/move"))
+        kept = volume_changes.cancel_move(client, name)
         console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
         if not detach:
-            await_tasks(client, console, [it.name for it in _moved_with(client, kept)], "the move is cancelled")
+            await_tasks(client, console, [it.name for it in await_group(client, kept)], "the move is cancelled")
         return
-    volume = read_info(client.post(f"{path_of(name)}/move", {"Node": node}))
+    volume = volume_changes.start_move(client, name, node)
     if volume.move is None:
         console.print(f"volume {name} is already on {volume.hostname}")
         if volume.state == VolumeState.ARRIVING and not detach:
@@ -188,12 +190,10 @@ def move(client: Client, console: Console, name: str, node: str, cancel: bool, d
         _await_arrival(client, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
 
 
-def _await_arrival(client: Client, console: Console, volume: VolumeInfo) -> None:
+def _await_arrival(client: Client, console: Console, volume: Volume) -> None:
     """Wait for this generation of the volume, for the other volumes of its last move, and for their tasks."""
-    done = f"volume {volume.name} is on {settled(client, volume.name, volume.generation).hostname}"
-    group = _moved_with(client, volume)
-    for other in (it for it in group if it.state == VolumeState.ARRIVING):
-        settled(client, other.name, other.generation)
+    done = f"volume {volume.name} is on {await_arrival(client, volume).hostname}"
+    group = await_group(client, volume)
     for other in (it for it in group if it.name != volume.name):
         console.print(f"volume {other.name} has moved too, because volumes that share a task stay together")
     console.print(done)
@@ -202,27 +202,12 @@ def _await_arrival(client: Client, console: Console, volume: VolumeInfo) -> None
     await_tasks(client, console, [it.name for it in group], done)
 
 
-def _moved_with(client: Client, volume: VolumeInfo) -> list[VolumeInfo]:
-    """The volume, and the others of its last move."""
-    move_id = volume.last_move.id if volume.last_move is not None else None
-    volumes = msgspec.convert(client.get(PATH), list[VolumeInfo])
-    return [it for it in volumes if it.name == volume.name or (it.last_move is not None and it.last_move.id == move_id)]
-
-
-def _watch_move(client: Client, console: Console, name: str, started: MoveInfo) -> None:
+def _watch_move(client: Client, console: Console, name: str, started: Move) -> None:
     """Print the progress until the commit. Raises ClientError if the move fails."""
     shown, shown_at = started, time.monotonic()
-    for volume in follow(client, name):
-        if volume is None or volume.move is None or volume.move.id != started.id:
-            last = volume.last_move if volume is not None else None
-            if last is None or last.id != started.id:
-                raise ClientError("another change followed the move", remedy=f"see: swarm volume inspect {name}")
-            if last.error:
-                raise ClientError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
-            return
-        now = time.monotonic()
-        if volume.move.phase != shown.phase or (volume.move != shown and now - shown_at >= PROGRESS_EVERY):
-            shown, shown_at = volume.move, now
+    for progress in volume_changes.follow_move(client, name, started):
+        if progress.phase != shown.phase or (progress != shown and time.monotonic() - shown_at >= PROGRESS_EVERY):
+            shown, shown_at = progress, time.monotonic()
             console.print(_progress(shown))
 
 
@@ -230,9 +215,8 @@ def adopt(client: Client, console: Console, name: str, node: str, copy: str, emp
     """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
     owner has left and joined again, to accept a changed disk, or to go back to an old copy.
     No data is deleted. The command returns when the tasks run."""
-    request = {"Node": node, "Copy": copy, "Empty": empty, "Force": force}
-    adopted = read_info(client.post(f"{path_of(name)}/adopt", request))
-    done = f"volume {name} is on {settled(client, name, adopted.generation).hostname}"
+    adopted = volume_changes.adopt(client, name, node, copy=copy, empty=empty, force=force)
+    done = f"volume {name} is on {await_arrival(client, adopted).hostname}"
     console.print(done)
     await_tasks(client, console, [name], done)
 
@@ -244,7 +228,7 @@ def rm(client: Client, console: Console, names: list[str]) -> None:
         _remove(client, name, None)
         console.print(f"volume {name} is deleted")
         for copy in backups.get("Copies", ()):
-            console.print(f"  its backups stay in {backup_jobs.place(copy)}")
+            console.print(f"  its backups stay in {place(copy)}")
 
 
 def release(client: Client, console: Console, names: list[str]) -> None:
@@ -256,13 +240,7 @@ def release(client: Client, console: Console, names: list[str]) -> None:
 
 def _remove(client: Client, name: str, keep_data: int | None) -> None:
     client.delete(path_of(name), keep_data=keep_data)
-    deadline = time.monotonic() + PATIENCE
-    for volume in follow(client, name):
-        if volume is None or volume.state not in (VolumeState.REMOVING, VolumeState.RELEASING):
-            return
-        if time.monotonic() > deadline:
-            problem = volume.problem or f"the hosts have not yet removed volume {name}"
-            raise ClientError(f"{problem}; they keep trying")
+    volume_changes.await_removal(client, name, polling.PATIENCE)
 
 
 def settings(client: Client, console: Console, default: str | None, keep_old: str | None) -> None:

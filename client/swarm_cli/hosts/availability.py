@@ -16,9 +16,8 @@ from difflib import get_close_matches
 from swarm_cli.output import Output
 from swarm_client.api.client import SOCKET, Client
 from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.operations import availability, readiness
+from swarm_client.operations import availability, readiness, volume_changes
 from swarm_client.operations.availability import Json
-from swarm_client.resources import volumes
 from swarm_client.resources.cluster import named_node, node_summary
 from swarm_client.resources.declare import ATTEMPTS, Access
 from swarm_client.resources.routes import ROUTER_LABEL
@@ -189,7 +188,7 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
         with _step(operation, "Move the tasks and volumes", warnings, advice):
             warnings += availability.await_drain(access, node, hostname)
     with _step(operation, "Wait for the services" if is_drain else "Wait for the host", warnings, advice):
-        failed, blocked = volumes.await_tasks(client, restarting, settings.timeout)
+        failed, blocked = volume_changes.await_tasks(client, restarting, settings.timeout)
         warnings += failed + blocked
         access.wait_until(is_healthy, "the cluster is not healthy")
     if settings.notice > 0 and node_summary(node)["labels"].get(ROUTER_LABEL) == "true":

@@ -8,11 +8,11 @@ import json
 from pathlib import Path
 
 from swarm_agent.model.backup.backups import CLUSTER
-from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.quorum_plan import FORGET, RESUME
 from swarm_client.rules.hosts import manager_warning
+from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.transport import clusters
 
 from . import inventory, joining

@@ -20,9 +20,9 @@ from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_labels import read_repository
 from swarm_agent.model.backup.backups import CLUSTER
 from swarm_agent.model.backup.offsite import MAX_SECRET
-from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.transport import clusters
 from swarm_client.transport.clusters import Cluster
 

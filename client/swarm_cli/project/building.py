@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import IO
 
-from swarm_agent.model.words import size_text
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError, Kind
@@ -23,6 +22,7 @@ from swarm_client.deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
 from swarm_client.deploy.image.uploading import layers_present, upload
 from swarm_client.project.builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
 from swarm_client.project.builder_taken import with_taken_images
+from swarm_client.rules.words import size_text
 
 
 def add_build_options(parser: argparse.ArgumentParser) -> None:

@@ -6,7 +6,6 @@ import argparse
 import contextlib
 from functools import partial
 
-from swarm_agent.model.words import counted
 from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
@@ -19,6 +18,7 @@ from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.resources import history
 from swarm_client.resources.repositories import limited_to
 from swarm_client.resources.stack_variables import list_variables
+from swarm_client.rules.words import counted
 
 from .changing import Changing
 from .known import check_name

@@ -14,9 +14,9 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
-from swarm_cli.cluster import backup_jobs
 from swarm_cli.cluster.console import console_for
 from swarm_cli.swarmctl import build_parser, execute
+from swarm_client.resources import backup_jobs
 from tests.unit.api.clients import LeaderClient
 from tests.unit.backups.bench import HOUR, V1
 

@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from swarm_agent.model.base import encode
 from swarm_agent.model.volume.volume_api import CopyInfo, MoveInfo, VolumeInfo
-from swarm_cli.cluster import backup_jobs, volume_tasks, volume_watch
 from swarm_cli.cluster.console import console_for
 from swarm_cli.swarmctl import build_parser, execute
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError, ClientError
+from swarm_client.operations import volume_changes
+from swarm_client.resources import backup_jobs
 
 MOVE = MoveInfo(id="m", source="host1", target="host2", phase="prepare", size=2000)
 READY = VolumeInfo(name="db", state="ready", hostname="host1", size=2000, services=["pg"])
@@ -40,7 +41,7 @@ class Script(Client):
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
-    monkeypatch.setattr(volume_watch, "POLL", 0)
+    monkeypatch.setattr(volume_changes, "POLL", 0)
     monkeypatch.setattr(backup_jobs, "POLL", 0)
 
 
@@ -67,7 +68,7 @@ def test_a_move_waits_for_the_other_volumes_and_all_their_tasks():
 
 
 def test_a_wait_that_was_shown_ends_with_a_last_line(monkeypatch):
-    monkeypatch.setattr(volume_tasks, "QUIET_FOR", -1)
+    monkeypatch.setattr(volume_changes, "QUIET_FOR", -1)
     said = run("move db --cancel", READY, [READY], waits("starting"), RUNNING)
     assert "waiting: pg is slow the tasks run" in said
 
@@ -79,8 +80,8 @@ def test_a_cancelled_move_waits_for_the_tasks():
 def test_a_task_that_fails_or_is_late_is_an_error_that_says_what_was_done(monkeypatch):
     with pytest.raises(ClientError, match="volume db is on host1, but exit 1"):
         run("adopt db host1", READY, READY, waits("starting"), waits("failed", "exit 1"))
-    monkeypatch.setattr(volume_tasks, "START_WITHIN", -1)
-    with pytest.raises(ClientError, match=r"volume db is on host1, but after .* minutes pg is slow"):
+    monkeypatch.setattr(volume_changes, "START_WITHIN", -1)
+    with pytest.raises(ClientError, match=r"volume db is on host1, but after 0 seconds pg is slow"):
         run("adopt db host1", READY, READY, waits("starting"))
 
 
@@ -94,7 +95,6 @@ def test_an_earlier_release_is_asked_only_for_the_containers():
 
 
 def test_a_backup_waits_for_a_starting_task_but_not_for_ever(monkeypatch):
-    monkeypatch.setattr(backup_jobs.time, "sleep", lambda _: None)
     starting = ApiError("", 409, "pg is slow", "starting")
     assert run("backup db", starting, starting, {"Volumes": [], "Job": "j"}) == "waiting: pg is slow"
     monkeypatch.setattr(backup_jobs, "START_WITHIN", -1)
@@ -122,6 +122,6 @@ def test_ls_and_inspect_show_problems_and_copies():
 def test_adopt_outlasts_a_passing_problem_but_not_a_lasting_one(monkeypatch):
     busy = replace(READY, state="arriving", problem="container db.1 still uses volume db")
     assert run("adopt db host1 --empty --force", busy, busy, READY, RUNNING) == "volume db is on host1"
-    monkeypatch.setattr(volume_watch, "PATIENCE", -1)
+    monkeypatch.setattr(volume_changes, "PROBLEM_FOR", -1)
     with pytest.raises(ClientError, match="still uses"):
         run("adopt db host1 --empty --force", busy, busy)

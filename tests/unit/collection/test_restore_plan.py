@@ -7,6 +7,7 @@ import threading
 
 import msgspec
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import restore_signs
 
 from swarm_agent.backups.state_contents import SavedContents, SavedHost, SavedName, SavedVolume
 from swarm_agent.model.backup import restoring
@@ -14,7 +15,7 @@ from swarm_agent.model.backup.backups import Snapshot
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
-from swarm_client.operations import restore_plan, restore_signs
+from swarm_client.operations import restore_plan
 
 NOW = datetime.datetime(2030, 1, 1, 9, tzinfo=datetime.UTC).timestamp()
 STATE = Snapshot(id="5" * 64, time="2030-01-01T08:30:00.000000000Z", dump=True)

@@ -1,7 +1,8 @@
-"""`swarm_volume` recovers a volume: the real API and the leader's loop for backups. The tests play the hosts."""
+"""The modules and the command recover a volume: the real API and the leader's backup loop. The tests play the hosts."""
 
 import asyncio
 import base64
+import json
 import random
 import time
 
@@ -12,10 +13,13 @@ from swarm_agent.manager.backups.loop import BackupLoop
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
 from swarm_agent.model.backup.backups import BackupPlan, BackupState, Snapshot
+from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import NodeStatus
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
+from swarm_cli.main import main
+from swarm_client.api.client import Client
 from tests.unit.api.kit import make_node
 
 LOST, SPARE = "node00000000000000000000b", "node00000000000000000000c"
@@ -32,7 +36,13 @@ def install(tx):
 
 
 @pytest.fixture
-async def repository(upgraded):
+def read_errors():
+    """Why the hosts cannot read the repository."""
+    return []
+
+
+@pytest.fixture
+async def repository(upgraded, read_errors):
     """The backups of the volume `data`, whose owner is down. The store knows of none."""
     store, listed, reports = upgraded.store, [], HostReports()
     await upgraded.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"hunter2").decode()})
@@ -48,7 +58,7 @@ async def repository(upgraded):
         loop = BackupLoop(store, reports, clock=time.time_ns, rng=random.Random(1))
         while True:
             if job := store.view().get(BackupState, "v").job:
-                result = PartResult(volume_id="v", snapshots=listed)
+                result = PartResult(volume_id="v", snapshots=listed, error="".join(read_errors))
                 reports.add(job.node_id, BackupReport(jobs=[JobProgress(id=job.id, results=[result])]))
             await loop.reconcile()
             await store.update(install)
@@ -121,3 +131,75 @@ async def test_a_planned_move_names_the_backups_that_would_stay(upgraded, reposi
 async def test_options_of_another_state_are_refused(module, recover):
     assert "needs state: recovered" in (await module("swarm_volume", name="data", empty=True))["msg"]
     assert "has no effect" in (await recover(adopt=True))["msg"]
+
+
+@pytest.fixture
+def recover_by(upgraded, module, recover, capsys):
+    """Returns one front end's error, or "". `host replace` and `recover` run swarm_recovery."""
+
+    async def run(front_end, empty=False):
+        if front_end == "swarm_volume":
+            return (await recover(empty=empty)).get("msg", "")
+        if front_end == "swarm_recovery":
+            return (await module("swarm_recovery", nodes=[LOST], wait_timeout=20)).get("msg", "")
+        words = ["--host", f"unix://{upgraded.path}", "volume", "recover", "lost", "--node", "spare", "--yes"]
+        code = await asyncio.to_thread(main, words + ["--empty"] * empty)
+        return "".join(capsys.readouterr()) if code else ""
+
+    return run
+
+
+def intercept_posts(monkeypatch, intercept):
+    """`intercept` gets the path of each POST. It may return a response in place of the agent's."""
+    exchange = Client.exchange
+
+    def intercepted(client, method, target, *rest):
+        return (method == "POST" and intercept(target)) or exchange(client, method, target, *rest)
+
+    monkeypatch.setattr(Client, "exchange", intercepted)
+
+
+@pytest.mark.parametrize("front_end", ["command", "swarm_volume", "swarm_recovery"])
+@pytest.mark.parametrize("read_errors", [[], ["connection refused"]])
+async def test_a_running_hosts_data_is_adopted_whatever_the_repository_says(
+    upgraded, repository, recover_by, front_end
+):
+    report = VolumeReport(volumes=[Found("data", marker=Marker("v", 1, MarkerState.OPEN))])
+    await upgraded.store.update(lambda tx: tx.update(replace(tx.get(HostVolumes, SPARE), report=report)))
+    assert await recover_by(front_end) == ""
+    assert (volume(upgraded).node_id, volume(upgraded).origin) == (SPARE, DataOrigin.ADOPT)
+
+
+@pytest.mark.parametrize("front_end", ["command", "swarm_volume", "swarm_recovery"])
+@pytest.mark.parametrize(
+    ("status", "body"),
+    [
+        pytest.param(500, NoLeader().answer(), id="election"),
+        pytest.param(409, {"message": "in other words", "kind": "busy"}, id="busy"),
+        pytest.param(409, {"message": "volume data is busy with a backup on spare"}, id="busy in release 0.5"),
+    ],
+)
+async def test_a_restore_starts_after_a_temporary_refusal(
+    upgraded, repository, recover_by, monkeypatch, front_end, status, body
+):
+    repository.append(FILES)
+    refusals = [(status, json.dumps(body).encode())]
+    intercept_posts(monkeypatch, lambda path: path.endswith("/restore") and refusals and refusals.pop())
+    assert await recover_by(front_end) == ""
+    assert not refusals and volume(upgraded).origin is DataOrigin.RESTORE
+
+
+@pytest.mark.parametrize("front_end", ["command", "swarm_volume"])
+async def test_the_consent_to_start_empty_does_not_cover_data_that_came_since(
+    upgraded, repository, recover_by, monkeypatch, front_end
+):
+    loop = asyncio.get_running_loop()
+
+    def restore_meanwhile(path):
+        if path.endswith("/adopt"):
+            restored = replace(volume(upgraded), node_id=SPARE, generation=2, origin=DataOrigin.RESTORE)
+            asyncio.run_coroutine_threadsafe(upgraded.store.update(lambda tx: tx.update(restored)), loop).result()
+
+    intercept_posts(monkeypatch, restore_meanwhile)
+    assert "has changed since the consent" in await recover_by(front_end, empty=True)
+    assert (volume(upgraded).generation, volume(upgraded).origin) == (2, DataOrigin.RESTORE)

@@ -176,7 +176,7 @@ async def test_a_volume_that_has_arrived_needs_its_tasks(cluster, module, monkey
     states = iter(["arriving"])
     monkeypatch.setattr(listing, "_condition", lambda *_: (next(states, "ready"), ""))
     late = await module("swarm_volume", name="data", wait_timeout=0)
-    assert late["msg"] == "volume data is on second, but service db does not run: its task is new"
+    assert late["msg"] == "volume data is on second, but after 0 seconds service db does not run: its task is new"
 
 
 async def test_a_router_that_does_not_serve_fails_the_module(cluster, module):

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backups import BackupSearch, BackupState, Job, SearchPlace, Snapshot, newest_first
-from swarm_agent.model.disasters import DISASTERS_PAGE
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
+from swarm_client.rules.remedies import DISASTERS_PAGE
 
 from . import offsite, passwords, places
 

@@ -14,7 +14,7 @@ from swarm_agent.model.backup.backups import (
     newest_first,
 )
 from swarm_agent.model.volume.volumes import Volume
-from swarm_agent.model.words import counted
+from swarm_client.rules.words import counted
 
 MAX_FORMER = 3  # repositories
 

@@ -12,9 +12,9 @@ from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.stack.variables import Variable, VariableChanges, VariableValue
-from swarm_agent.model.words import one_line
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import one_line
 
 from . import levels
 

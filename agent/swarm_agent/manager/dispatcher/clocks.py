@@ -10,7 +10,7 @@ import statistics
 from collections import deque
 from collections.abc import Callable
 
-from swarm_agent.model.words import counted
+from swarm_client.rules.words import counted
 
 LIMIT = 10.0  # seconds; synchronized clocks differ by milliseconds
 RECOVERED = 0.5  # of the limit

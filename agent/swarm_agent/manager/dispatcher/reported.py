@@ -18,7 +18,7 @@ from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDes
 from swarm_agent.model.report.encryption_stages import MAX_SILENT
 from swarm_agent.model.session import DataPath, Hello
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
-from swarm_agent.model.words import one_line
+from swarm_client.rules.words import one_line
 
 MAX_TEXT = 2000
 """Maximum length of a task's message or error, in characters."""

@@ -18,7 +18,7 @@ from swarm_agent.images.references import digest_in
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.image.image_copies import LOCAL, REGISTRY, SPARES, ImageRecord, ImageReport, ObservedImage
 from swarm_agent.model.objects import Node
-from swarm_agent.model.words import one_line
+from swarm_client.rules.words import one_line
 
 MAX_ENGINES = 8  # that a record names; more would only cause writes
 MAX_FAILED = 4  # storage hosts; then the fault is probably the source's, and these keep trying

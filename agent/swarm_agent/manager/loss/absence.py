@@ -16,8 +16,8 @@ from swarm_agent.model.host.losses import BAD, OK, SEVERITIES, WARNING, LossFind
 from swarm_agent.model.host.reboots import Absence
 from swarm_agent.model.objects import Node, Service, Stored, Task
 from swarm_agent.model.volume.volume_labels import local_mounts, mounts_of
-from swarm_agent.model.words import counted, listed
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import counted, listed
 
 from . import names
 from .replicas import is_replica

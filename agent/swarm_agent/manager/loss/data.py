@@ -17,7 +17,7 @@ from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED, REPLICATED, mounts_of, says_replicated
 from swarm_agent.model.volume.volumes import Volume
-from swarm_agent.model.words import age_text
+from swarm_client.rules.words import age_text
 
 from .recovery_advice import commands, more_managers, recovery_command, surviving_backup
 from .replicas import SPREAD, is_replica

@@ -13,8 +13,8 @@ from swarm_agent.model.host.losses import BAD, OK, SEVERITIES, WARNING, HostLoss
 from swarm_agent.model.objects import Node, Service, Stored
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.volume.volumes import Volume
-from swarm_agent.model.words import counted, listed
 from swarm_agent.store.view import Tables
+from swarm_client.rules.words import counted, listed
 
 from . import data, names, services
 from .recovery_advice import commands

@@ -18,7 +18,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.extensions import schedule
 from swarm_agent.model.service.runs import is_run
 from swarm_agent.model.volume.volume_labels import REPLICATED, says_replicated
-from swarm_agent.model.words import counted, listed
+from swarm_client.rules.words import counted, listed
 
 from .recovery_advice import more_managers, recovery_command
 from .replicas import SPREAD, can_spare

@@ -24,9 +24,9 @@ from swarm_agent.manager.scheduler.core import Scheduler, SchedulerCore
 from swarm_agent.model.objects import Node, Service, Stored, Task, TaskStatus, Version
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
-from swarm_agent.model.words import listed
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader, Tables, creations
+from swarm_client.rules.words import listed
 
 BATCH = 1000
 

@@ -27,10 +27,10 @@ from swarm_agent.model.service.extensions import DEPENDS_ON
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_labels import mounts_of
-from swarm_agent.model.words import counted
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Change
+from swarm_client.rules.words import counted
 
 from .constraint_enforcer import affects_placement, plan_enforcement
 from .jobs import plan_job

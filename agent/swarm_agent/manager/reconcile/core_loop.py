@@ -16,10 +16,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, ClassVar, Protocol
 
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.words import counted
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, creations
+from swarm_client.rules.words import counted
 
 from .single_loop import SingleLoop
 

@@ -24,12 +24,12 @@ from swarm_agent.model.objects import Secret
 from swarm_agent.model.routing.certificates import AcmeOrder, Certificate
 from swarm_agent.model.routing.router_settings import RouterSettings
 from swarm_agent.model.times import SECOND, rfc3339
-from swarm_agent.model.words import one_line
 from swarm_agent.pki.authority import new_key
 from swarm_agent.pki.sites import SiteCertificate, read_site, thumbprint
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.transfers.threads import in_thread
+from swarm_client.rules.words import one_line
 
 from . import schedule
 from .dns_proofs import DnsProofs

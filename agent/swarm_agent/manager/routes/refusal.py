@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 
-from swarm_agent.model.words import one_line
+from swarm_client.rules.words import one_line
 
 MAX_TEXT = 600  # characters
 

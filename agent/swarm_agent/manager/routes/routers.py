@@ -17,10 +17,10 @@ from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.model.routing.route_messages import RouterNews, RouterReport
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.routing.routes import is_router
-from swarm_agent.model.words import one_line
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import one_line
 
 MAX_PROBLEMS = 200  # of one router
 MAX_TEXT = 400  # characters

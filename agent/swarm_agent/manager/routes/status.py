@@ -29,8 +29,8 @@ from swarm_agent.model.routing.router_settings import RouterSettings
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.routing.routes import DeclaredRoute
 from swarm_agent.model.times import rfc3339
-from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import counted
 
 from .floating import floating_addresses
 from .schedule import DAY, account_digest, is_held_back

@@ -22,7 +22,7 @@ from swarm_agent.model.network.encryption import can_encrypt, is_encrypted, must
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.service import constraints
 from swarm_agent.model.specs import Mount, Placement, Resources
-from swarm_agent.model.words import counted, size_text
+from swarm_client.rules.words import counted, size_text
 
 from . import generic_resources
 from .node_set import NodeInfo, Verdicts, failure_key, host_ports

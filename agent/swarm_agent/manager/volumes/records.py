@@ -19,9 +19,9 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volume.volume_labels import NAME, is_per_slot, local_mounts, mounts_of, name_of
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import Fallback, HostVolumes, Volume, VolumeState
-from swarm_agent.model.words import size_text
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import size_text
 
 LEAVING = (VolumeState.REMOVING, VolumeState.RELEASING)
 

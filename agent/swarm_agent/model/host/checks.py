@@ -13,7 +13,7 @@ from typing import NamedTuple
 from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Fault, Node
-from swarm_agent.model.words import one_line
+from swarm_client.rules.words import one_line
 
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
 LINK, DATA_PORT, LARGE_PACKETS = "link", "port", "mtu"  # of the paths between hosts

@@ -193,7 +193,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability, volume_changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     find_node,
@@ -252,7 +252,7 @@ class NodeState(LocalNode):
             if self.params["availability"] == "drain":
                 self.warnings += availability.await_drain(self, self.find(), self.name)
             self._wait_for_router()
-            failed, blocked = volumes.await_tasks(self.client, restarting, self.wait_timeout)
+            failed, blocked = volume_changes.await_tasks(self.client, restarting, self.wait_timeout)
             self.warnings += failed + blocked
 
     def absent(self):

@@ -134,9 +134,9 @@ lines:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.restore import Restore
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.restore import Restore
 
 
 def main() -> None:

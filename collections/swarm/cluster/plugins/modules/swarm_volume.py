@@ -164,10 +164,22 @@ actions:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import volume_proof, volume_recovery
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import (
+    volume_changes,
+    volume_proof,
+    volume_recovery,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.volume_recovery import (
+    LostVolume,
+    Way,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import (
+    Jobs,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     find_node,
     node_summary,
@@ -176,7 +188,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     Declaration,
     run_and_exit,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING, Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
 
 
 class ManagedVolume(Declaration):
@@ -186,6 +199,7 @@ class ManagedVolume(Declaration):
         super().__init__(module)
         self.name = module.params["name"]
         self.path = f"{volumes.PATH}/{self.name}"
+        self.jobs = Jobs(self.client, self.wait_timeout)
         self.recovery: Json = {}
         self.proof: Json = {}
 
@@ -206,7 +220,7 @@ class ManagedVolume(Declaration):
             self.note(f"adopted volume {self.name} on {node['hostname']}", {"node": None}, {"node": node["hostname"]})
             if self.check:
                 return
-            self.client.post(f"{self.path}/adopt", {"Node": node["id"]})
+            volume_changes.adopt(self.client, self.name, node["id"])
         else:
             self._move(self._existing(), node)
         if self.params["wait"] and not self.check:
@@ -230,18 +244,24 @@ class ManagedVolume(Declaration):
                 self._await_tasks(settled)
 
     def _recover(self, volume: Json) -> None:
-        recovery = volume_recovery.VolumeRecovery(self.client, volume, self.params["node"] or "", self.wait_timeout)
-        recovery.await_earlier()
+        volume_recovery.await_earlier_restore(self.jobs, self.name)
         if self._existing()["State"] not in volume_recovery.LOST:
             return
-        entry = recovery.plan(self.params["empty"])
-        self.recovery = recovery.summary(entry)
-        self.warnings += [f"volume {self.name}: {text}" for text in entry.get("Warnings", ())]
-        self.warnings += self.recovery["missing_images"]
-        action = volume_recovery.described(self.name, self.recovery)
-        self.note(action, {"node": volume["Hostname"]}, {"node": entry["Hostname"]})
+        lost, target = volume["NodeID"], self.params["node"] or ""
+        planned = [it for it in volume_recovery.read_plan(self.client, lost, target) if it.volume == self.name]
+        entry = next(iter(volume_recovery.search_backups(self.jobs, lost, target, planned)), None)
+        if entry is None:
+            raise ClientError(f"volume {self.name} has changed meanwhile; run the task again")
+        if obstacle := entry.find_obstacle(may_start_empty=self.params["empty"]):
+            reasons = "; ".join([obstacle, *(text for text in entry.warnings if text not in obstacle)])
+            then = ", and you load the dump" if entry.dump_volume else ""
+            advice = f" As a last resort, with empty: true it starts without data{then}." * (entry.way is Way.EMPTY)
+            raise ClientError(f"volume {self.name} cannot be recovered: {reasons}.{advice} See {DISASTERS_PAGE}")
+        self.recovery = summarize_recovery(entry, volume["Hostname"])
+        self.warnings += [*(f"volume {self.name}: {text}" for text in entry.warnings), *entry.missing_images]
+        self.note(describe_recovery(entry), {"node": volume["Hostname"]}, {"node": entry.hostname})
         if not self.check:
-            recovery.carry_out(entry)
+            volume_recovery.recover_volume(self.jobs, lost, entry, wait=self.params["wait"])
 
     def verified(self) -> None:
         """Prove the newest backup."""
@@ -249,7 +269,30 @@ class ManagedVolume(Declaration):
         if self.check and self.find() is None:
             self.warnings.append(f"volume {self.name} does not exist yet, so nothing was checked")
             return
-        self.proof = volume_proof.prove(self, self._existing()["Name"], self.params["node"] or "")
+        if not volume_proof.has_backup(self.client, self._existing()["Name"]) and self.check:
+            self.warnings.append(f"volume {self.name} has no backup to prove yet")
+        if self.check:
+            return
+        started = volume_proof.start_proof(self.jobs, self.name, self.params["node"] or "")
+        if self.params["wait"]:
+            self._report_proof(volume_proof.await_proof(self.jobs, self.name, started.job))
+
+    def _report_proof(self, proof: volume_proof.Proof) -> None:
+        for repair in proof.repairs:
+            self.note(f"{repair}, in the backups of {self.name}")
+        if proof.verdict in ("failed", "postponed") or proof.snapshot is None:
+            how = "failed" if proof.verdict == "failed" else "was postponed"
+            output = f"\nThe last output:\n{proof.output}" if proof.output else ""
+            raise ClientError(f"the proof of {self.name} {how}: {proof.reason}{output}")
+        if proof.is_weak:
+            self.warnings.append(f"the proof of {self.name} has only the result {proof.verdict}: {proof.reason}")
+        self.proof = {
+            "result": proof.verdict,
+            "reason": proof.reason,
+            "backup": proof.snapshot.short_id,
+            "node": proof.hostname,
+            "restore_seconds": proof.restore_seconds,
+        }
 
     def released(self) -> None:
         """End the management."""
@@ -305,7 +348,7 @@ class ManagedVolume(Declaration):
         self.note(f"moved volume {self.name} from {source} to {target}", {"node": source}, {"node": target})
         self.warnings += filter(None, [volume.get("MoveWarning")])
         if not self.check:
-            self.client.post(f"{self.path}/move", {"Node": node["id"]})
+            volume_changes.start_move(self.client, self.name, node["id"])
 
     def _check_place(self, volume: Json, node: Json | None) -> None:
         if volume["State"] != "ready":
@@ -316,14 +359,9 @@ class ManagedVolume(Declaration):
         self.warnings += [f"volume {self.name}: {volume['Problem']}"] if volume.get("Problem") else []
 
     def _await_tasks(self, volume: Json) -> None:
-        def last_move(one: Json) -> str:
-            return str((one.get("LastMove") or {}).get("ID", one["Name"]))
-
-        names = [it["Name"] for it in volumes.managed_volumes(self.client) if last_move(it) == last_move(volume)]
-        failed, blocked = volumes.await_tasks(self.client, names, self.wait_timeout)
-        self.warnings += blocked
-        if failed:
-            raise ClientError(f"volume {self.name} is on {volume['Hostname']}, but {'; '.join(failed)}")
+        group = volume_changes.await_group(self.client, parse(volume_changes.Volume, volume), self.wait_timeout)
+        done = f"volume {self.name} is on {volume['Hostname']}"
+        self.warnings += volume_changes.require_tasks(self.client, [it.name for it in group], done, self.wait_timeout)
 
     def _remove(self, verb: str, meanwhile: str, keep_data: int | None) -> None:
         self.guard_cluster(self.params["cluster_id"])
@@ -336,13 +374,36 @@ class ManagedVolume(Declaration):
             self.note(f"{verb} volume {self.name}", {"node": volume["Hostname"]}, {"node": None})
             if not self.check:
                 self.client.delete(self.path, keep_data=keep_data)
-
-        def ask() -> tuple[bool, str]:
-            found = self.find()
-            return found is None, volumes.volume_status(found) if found else ""
-
         if self.params["wait"] and not self.check:
-            self.wait_until(ask, f"volume {self.name} is not {verb}")
+            volume_changes.await_removal(self.client, self.name, self.wait_timeout)
+
+
+def summarize_recovery(entry: LostVolume, lost: str) -> Json:
+    """Return a plan in the format of the return value `recovery`."""
+    backup: Json = {}
+    if entry.snapshot is not None:
+        backup = {key: getattr(entry.snapshot, key) for key in ("id", "time", "age", "dump", "size")}
+        backup["place"] = entry.place
+    return {
+        "action": entry.way.value,
+        "lost": lost,
+        "node": entry.hostname,
+        "node_id": entry.node_id,
+        "backup": backup,
+        "dump_volume": entry.dump_volume,
+        "missing_images": list(entry.missing_images),
+    }
+
+
+def describe_recovery(entry: LostVolume) -> str:
+    """Word a plan as the module's action."""
+    name, host, backup = entry.volume, entry.hostname, entry.snapshot
+    if entry.way is Way.ADOPT:
+        return f"adopted volume {name} on {host}, which has its data"
+    if entry.way is Way.RESTORE and backup:
+        return f"recovered volume {name} on {host} from backup {backup.short_id} of {backup.time[:19]}Z"
+    beside = f"; load the file dump of volume {entry.dump_volume}" if backup else ""
+    return f"started volume {name} EMPTY on {host}{beside}"
 
 
 def main() -> None:

@@ -10,7 +10,9 @@ import datetime
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .recovery_plan import PAGE, age_text, backup_text
+from ..rules.remedies import DISASTERS_PAGE
+from ..rules.words import age_text
+from .recovery_plan import backup_text
 
 Json = dict[str, Any]
 
@@ -130,10 +132,13 @@ class Survey:
         broken = "".join(f"{name}: {it['Error']}\n" for name, it in self.members.items() if it["Error"])
         workers = [name for name, it in self.members.items() if "Address" in it and not it["Error"]]
         if not workers:
-            return Refusal(f"{broken}no host that answers can become the manager. Use `swarm restore`; see {PAGE}.")
+            return Refusal(
+                f"{broken}no host that answers can become the manager. Use `swarm restore`; see {DISASTERS_PAGE}."
+            )
         return Refusal(
             f"{broken}no manager is left, so only a state backup can bring the cluster back. To use the newest one "
-            f"that the workers keep, set swarm_backup_repository=cluster and swarm_backup_key_file. See {PAGE}.",
+            f"that the workers keep, set swarm_backup_repository=cluster and swarm_backup_key_file. "
+            f"See {DISASTERS_PAGE}.",
             workers[0],
         )
 

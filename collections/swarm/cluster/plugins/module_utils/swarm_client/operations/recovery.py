@@ -12,21 +12,23 @@ from collections.abc import Mapping, Sequence
 
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.polling import TimedOut, until
+from ..api.polling import TimedOut, poll, until
 from ..deploy.progress import CRON_LABEL, runs_once
 from ..resources import volumes
+from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, service_summary, update_spec
 from ..resources.declare import Access
 from ..resources.patch import labels_of, read
-from . import recovery_plan, restore_plan
+from ..resources.volumes import path_of
+from . import recovery_plan, restore_plan, volume_changes, volume_recovery
 from .recovery_plan import CONSTRAINTS, Json, is_lost, is_worse
+from .volume_recovery import LostVolume
 
 PATIENCE = 90.0
 """Seconds for the managers to notice a loss, to find out who has the images, and for services without volumes."""
 POLL = 0.5  # seconds
 STATE_TIMEOUT = 300.0  # seconds for the state backup at the end
 _IMAGE_LEVEL = 4
-_STATE = "_state"
 
 
 class Recovery:
@@ -44,7 +46,7 @@ class Recovery:
     ) -> None:
         self._client, self._ids, self._abandon, self._timeout = client, list(nodes), abandon, timeout
         self._successors = dict(successors or {})
-        self._access = Access(client, False, timeout)
+        self._access, self._jobs = Access(client, False, timeout), Jobs(client, timeout)
         self._patience = min(PATIENCE, timeout)
         self._hostnames: dict[str, str] = {}  # of the lost nodes, also after their removal
         self.actions: list[str] = []
@@ -135,17 +137,18 @@ class Recovery:
         self._hostnames |= {node_id: node["hostname"] for node_id, node in known.items()}
         return [known[node_id] for node_id in dict.fromkeys(self._ids) if node_id in known]
 
-    def _cluster_plan(self, lost: Json, target: str) -> list[Json]:
+    def _cluster_plan(self, lost: Json, target: str) -> list[LostVolume]:
         """The cluster refuses while other hosts hear the lost one, which they believe for a while after its loss."""
-        deadline = time.monotonic() + self._patience
-        while volumes.owned_by(self._client, lost["id"]):
+        for _waited in poll(self._patience, POLL):
+            if not volumes.owned_by(self._client, lost["id"]):
+                return []
             try:
-                return list(self._client.get(f"/swarm-agent/v1/recovery/{lost['id']}", node=target))
+                return volume_recovery.read_plan(self._client, lost["id"], target)
             except ApiError as error:
-                if error.status != 409 or time.monotonic() > deadline:
-                    raise ClientError(error.reason) from None
-            time.sleep(POLL)
-        return []
+                refusal = error.reason
+                if error.status != 409:
+                    break
+        raise ClientError(refusal)
 
     def _plan_volumes(self, lost: Json) -> list[Json]:
         """The volumes go to the successor, unless one of them gets newer data elsewhere, or can run only there."""
@@ -165,18 +168,8 @@ class Recovery:
 
     def _listed(self, lost: Json, target: str, awaits_successor: bool) -> list[Json]:
         """The plan, after each new owner has read the repository."""
-        failures = {}
-        for found in self._cluster_plan(lost, target):
-            if found["Configured"]:
-                try:
-                    self._job(found["Volume"], "backups/refresh", {"Node": found["NodeID"]})
-                except ClientError as error:
-                    failures[found["Volume"]] = f"its backups cannot be read: {error.reason}"
-        entries = [
-            recovery_plan.volume_entry(found, lost, time.time(), awaits_successor)
-            for found in self._cluster_plan(lost, target)
-        ]
-        return [{**entry, "problem": failures.get(entry["name"], entry["problem"])} for entry in entries]
+        found = volume_recovery.search_backups(self._jobs, lost["id"], target, self._cluster_plan(lost, target))
+        return [recovery_plan.volume_entry(entry, lost, time.time(), awaits_successor) for entry in found]
 
     def _refuse_own_data(self, lost: Json, successor: Json) -> None:
         """A host that has only left the cluster and joined it again still has its volumes."""
@@ -205,39 +198,16 @@ class Recovery:
 
     # --- changing ----------------------------------------------------------------------------------------------------
 
-    def _job(self, name: str, action: str, request: Json, timeout: float | None = None) -> None:
-        """Run a job of a volume to its end. The job of an interrupted run may still be at work."""
-        path, access = f"{volumes.PATH}/{name}", Access(self._client, False, timeout or self._timeout)
-
-        def start() -> tuple[bool, str]:
-            try:
-                return True, self._client.post(f"{path}/{action}", request)["Job"]
-            except ApiError as error:
-                if not error.transient and "is busy with" not in error.reason:
-                    raise ClientError(error.reason) from None
-                time.sleep(POLL)
-                return False, error.reason
-
-        def ask() -> tuple[bool, str]:
-            state = self._client.get(f"{path}/backups")
-            if ended := [it for it in state["Outcomes"] if it["Job"] == job]:
-                return True, ended[0].get("Error", "")
-            if read(state, "Job.ID") != job:
-                return True, f"the job's result is not known any more; see `swarmctl volume backups {name}`"
-            return False, read(state, "Job.Step") or "it has started"
-
-        job = access.wait_until(start, f"volume {name} is still busy")
-        if failure := access.wait_until(ask, f"the job of volume {name} has not ended"):
-            raise ClientError(failure)
-
     def _restore(self, volume: Json) -> None:
         """The generation ties the request to the lost data, and the cluster gives up if their owner returns."""
         name = volume["name"]
-        if self._client.get(f"{volumes.PATH}/{name}")["State"] != "unavailable":
+        present = self._client.get(path_of(name))
+        if present["State"] != "unavailable":
             raise ClientError(f"the owner of volume {name} is not lost any more, so its data stays")
-        request = {"Snapshot": volume["backup"], "Node": volume["node_id"], "ReplaceGeneration": volume["generation"]}
+        backup = None if volume["intact"] else Backup(volume["backup"])
+        entry = LostVolume(name, volume["generation"], volume["node_id"], intact=volume["intact"], snapshot=backup)
         try:
-            self._job(name, "restore", request)
+            volume_recovery.recover_volume(self._jobs, present["NodeID"], entry)
         except ClientError as error:
             raise ClientError(f"volume {name} is not recovered, and no node was removed: {error.reason}") from None
         self.actions.append(f"recovered volume {name} on {volume['host']}")
@@ -325,7 +295,7 @@ class Recovery:
         waiting = [volume for volume in listed if volume["State"] == "unavailable"]
         able = [it["Name"] for it in listed if it not in waiting and imageless.keys().isdisjoint(it["Services"])]
         own = [volume["name"] for volume in restored if volume["name"] in able]
-        failed, blocked = volumes.await_tasks(self._client, own, self._timeout)
+        failed, blocked = volume_changes.await_tasks(self._client, own, self._timeout)
         lines = [f"Volume {it['name']} is on {it['host']}, with {recovery_plan.backup_text(it)}." for it in restored]
         lines += [
             f"Volume {it['Name']} has no data, and its tasks wait. See `swarmctl volume recover {it['NodeID']}`."
@@ -358,11 +328,11 @@ class Recovery:
         try:
             if restore_plan.progress_in(labels_of(self._client.get("/swarm"))):
                 return []
-            self._client.get(f"{volumes.PATH}/{_STATE}/backups")
+            self._client.get(path_of(STATE, "backups"))
         except ApiError:  # state backups are off, or the cluster is too old for them
             return []
         try:
-            self._job(_STATE, "backups", {}, min(STATE_TIMEOUT, self._timeout))
+            Jobs(self._client, min(STATE_TIMEOUT, self._timeout)).run(STATE, "backups", {})
             lines = ["A new state backup has the present nodes."]
         except ClientError as error:
             lines = [f"The state has no new backup: {error.reason}. Try again with `swarmctl state backup`."]

@@ -6,16 +6,18 @@ once. So the plan also looks for their data outside managed volumes, which would
 
 from __future__ import annotations
 
-import datetime
 import re
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
+from ..resources.backup_jobs import Backup
 from ..resources.patch import labels_of, read
+from ..rules.remedies import DISASTERS_PAGE
+from ..rules.words import age_text, moment_text, parse_stamp
+from .volume_recovery import LostVolume, Way
 
 Json = dict[str, Any]
 CONSTRAINTS = "TaskTemplate.Placement.Constraints"
-PAGE = "docs/how-to/disasters.md"
 _STACK = "com.docker.stack.namespace"
 _EQUALS = re.compile(r"\s*([\w.-]+)\s*==\s*(.*?)\s*")
 _NAMES = ("node.id", "node.hostname")
@@ -125,31 +127,35 @@ def tied_services(
 # --- volumes and images ----------------------------------------------------------------------------------------------
 
 
-def volume_entry(found: Json, lost: Json, now: float, awaits_successor: bool) -> Json:
+def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bool) -> Json:
     """One volume of the plan. `found` is the cluster's own plan for it. A successor that has not joined yet may be the
     only node that can take the volume, so until then a lack of nodes is no problem."""
-    backup = found.get("Snapshot") or {}
-    problem = "" if awaits_successor else found.get("Problem", "")
-    if found.get("Intact"):  # a living host has newer data than any backup
-        problem = found["Problem"]
-    elif not backup or (not found["NodeID"] and backup.get("Hostname") == lost["hostname"]):
-        lack = "no backup of it was found" if found["Configured"] else "it has no backups"
-        backup, problem = {}, found.get("Lack") or lack
-    elif backup["Dump"]:
+    backup = found.snapshot
+    if backup is None or (not found.node_id and backup.hostname == lost["hostname"]):
+        backup = Backup(id="")
+    if found.way is Way.ADOPT:
+        problem, awaits_successor = "", False
+    elif found.search_failure:
+        problem = f"its backups cannot be read: {found.search_failure}"
+    elif not backup.id:
+        problem = found.lack or ("no backup of it was found" if found.configured else "it has no backups")
+    elif backup.dump:
         problem = "its backup is a dump, which only you can load"
-    taken = datetime.datetime.fromisoformat(f"{backup['Time'][:19]}+00:00").timestamp() if backup else now
+    else:
+        problem = "" if awaits_successor else found.problem
     return {
-        "name": found["Volume"],
-        "generation": found["Generation"],
+        "name": found.volume,
+        "generation": found.generation,
         "lost": lost["hostname"],
-        "host": "" if awaits_successor else found["Hostname"],
-        "node_id": "" if awaits_successor else found["NodeID"],
-        "backup": backup.get("ID", ""),
-        "time": backup.get("Time", ""),
-        "order": [backup.get("Generation", 0), backup.get("Number", 0), backup.get("Time", "")],
-        "age": max(int(now - taken), 0),
+        "host": "" if awaits_successor else found.hostname,
+        "node_id": "" if awaits_successor else found.node_id,
+        "intact": found.intact,
+        "backup": backup.id,
+        "time": backup.time,
+        "order": [backup.generation, backup.number, backup.time],
+        "age": max(int(now - parse_stamp(backup.time)), 0) if backup.id else 0,
         "problem": problem,
-        "warnings": list(found.get("Warnings", ())),
+        "warnings": list(found.warnings),
     }
 
 
@@ -163,6 +169,8 @@ def with_way_out(entry: Json) -> Json:
 
 def is_worse(entry: Json, other: Json) -> bool:
     """Whether the first plan for a volume gives it older data than the second, or none."""
+    if entry.get("intact") or other.get("intact"):
+        return not entry.get("intact")
     return not other["problem"] and bool(entry["problem"] or list(entry["order"]) < list(other["order"]))
 
 
@@ -208,7 +216,7 @@ def _refusals(volumes: list[Json], services: list[Json]) -> list[str]:
         for it in services
         if it["follows"] and it["data"]
     ]
-    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {PAGE}."
+    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {DISASTERS_PAGE}."
     return [*found, advice] if found else []
 
 
@@ -220,8 +228,9 @@ def setbacks(volumes: Iterable[Json], agreed: Json) -> list[str]:
         if before is None:
             found.append(f"volume {volume['name']} was not in the plan")
         elif is_worse(volume, before):
-            now = volume["problem"] or f"its newest backup within reach is of {_moment(volume['time'])}"
-            found.append(f"volume {volume['name']} cannot get the backup of {_moment(before['time'])}: {now}")
+            now = volume["problem"] or f"its newest backup within reach is of {moment_text(volume['time'])}"
+            promised = backup_text(before) if before.get("intact") else f"the backup of {moment_text(before['time'])}"
+            found.append(f"volume {volume['name']} cannot get {promised}: {now}")
     return found
 
 
@@ -252,7 +261,9 @@ def exclusion_lines(services: Iterable[Json], lost: Json, living: Sequence[Json]
 
 def backup_text(volume: Json) -> str:
     """Which data a volume gets."""
-    return f"backup {volume['backup'][:8]} of {_moment(volume['time'])} ({age_text(volume['age'])} old)"
+    if volume.get("intact"):
+        return f"the data that {volume['host']} has"
+    return f"backup {volume['backup'][:8]} of {moment_text(volume['time'])} ({age_text(volume['age'])} old)"
 
 
 def projects_of(imageless: dict[str, str]) -> list[str]:
@@ -269,15 +280,3 @@ def image_lines(imageless: dict[str, str]) -> list[str]:
     ]
     loose = sorted(name for name, project in imageless.items() if not project)
     return lines + [f"Service {name} cannot start until you build its image again on a manager." for name in loose]
-
-
-def _moment(stamp: str) -> str:
-    return f"{stamp[:10]} {stamp[11:19]} UTC"
-
-
-def age_text(seconds: int) -> str:
-    """A length of time in its largest useful unit."""
-    for unit, length in (("days", 86400), ("hours", 3600), ("minutes", 60)):
-        if seconds >= 2 * length:
-            return f"{seconds // length} {unit}"
-    return f"{seconds} s"

@@ -14,8 +14,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ..rules.address_choice import is_address
+from ..rules.remedies import DISASTERS_PAGE
 from . import encryption
-from .recovery_plan import PAGE, backup_text, image_lines
+from .recovery_plan import backup_text, image_lines
 
 Json = dict[str, Any]
 LABEL = "swarm.cluster.restore"
@@ -210,7 +211,7 @@ def _alive(signs: list[str]) -> list[str]:
 def _losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
     found = [f"volume {it['name']} cannot be restored: {it['problem']}" for it in volumes if it["problem"]]
     found += [f"service {name} would start without its {' and '.join(data)}" for name, data in _unmanaged(contents)]
-    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {PAGE}."
+    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {DISASTERS_PAGE}."
     return [*found, advice] if found else []
 
 

@@ -1,149 +1,129 @@
-"""Recovers one volume whose data is lost. The leader searches for the backups and chooses among them."""
+"""Recovers a volume whose data is lost. The leader searches for the backups and chooses among them."""
 
 from __future__ import annotations
 
-import calendar
-import time
-from typing import Any
+import enum
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 
-from ..api.client import Client
+from ..api.answers import parse
+from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError
-from ..api.polling import TimedOut, until
 from ..resources import volumes
+from ..resources.backup_jobs import Backup, Jobs
+from . import volume_changes
 
 LOST = ("unavailable", "missing")
 """The states of a volume that needs a recovery."""
-PAGE = "docs/how-to/disasters.md"
-Json = dict[str, Any]
 
 
-class VolumeRecovery:
-    """`volume` is as the API returns it. Without `node`, the leader chooses the new owner. Raises ClientError."""
+class Way(enum.StrEnum):
+    """How a lost volume gets data again."""
 
-    def __init__(self, client: Client, volume: Json, node: str, timeout: float) -> None:
-        self._client, self._node, self._timeout = client, node, timeout
-        self._name, self._lost, self._lost_id = volume["Name"], volume["Hostname"], volume["NodeID"]
-        self._path = f"{volumes.PATH}/{self._name}"
+    ADOPT = "adopt"  # a running host has the data itself, which is newer than any backup
+    RESTORE = "restore"
+    EMPTY = "empty"  # no backup has its files; this needs the user's consent
+    BLOCKED = "blocked"
 
-    def await_earlier(self) -> None:
-        """Wait for the restore that an interrupted run has left."""
-        job = self._client.get(f"{self._path}/backups").get("Job") or {}
-        if job.get("Action") == "restore":
-            self._outcome(job["ID"])
 
-    def plan(self, empty: bool) -> Json:
-        """Search for the backups. Returns the leader's plan, with the `Action` that carries it out."""
-        entry = self._entry()
-        if entry["Configured"]:
-            error = self._run("backups/refresh", {"Node": entry["NodeID"]})
-            entry = self._entry()
-            if error and not entry.get("Intact"):
-                raise ClientError(f"volume {self._name} cannot be recovered: {error}")
-        if entry.get("Intact"):
-            return {**entry, "Action": "adopt"}
-        if entry.get("Problem"):
-            raise ClientError(f"volume {self._name} cannot be recovered: {entry['Problem']}; see {PAGE}")
-        snapshot = entry.get("Snapshot")
-        if snapshot and not snapshot["Dump"]:
-            return {**entry, "Action": "restore"}
-        if empty:
-            return {**entry, "Action": "empty"}
-        reasons = [entry.get("Lack") or "it has no backup of its files", *entry.get("Warnings", ())]
-        then = ", and you load the dump" if snapshot else ""
-        raise ClientError(
-            f"volume {self._name} cannot be recovered: {'; '.join(reasons)}. "
-            f"As a last resort, with empty: true it starts without data{then}. See {PAGE}"
-        )
+@dataclass(frozen=True)
+class LostVolume:
+    """The leader's plan for one volume. `node_id` and `hostname` are the new owner's."""
 
-    def summary(self, entry: Json) -> Json:
-        """A plan in the format that the module returns."""
-        snapshot = entry.get("Snapshot")
-        return {
-            "action": entry["Action"],
-            "lost": self._lost,
-            "node": entry["Hostname"],
-            "node_id": entry["NodeID"],
-            "backup": _backup(snapshot, entry.get("Place", "")) if snapshot else {},
-            "dump_volume": f"{self._name}-dump-{snapshot['ID'][:8]}" if snapshot and snapshot["Dump"] else "",
-            "missing_images": entry.get("MissingImages", []),
-        }
+    volume: str
+    generation: int
+    node_id: str = ""
+    hostname: str = ""
+    configured: bool = False  # it has a repository
+    intact: bool = False
+    snapshot: Backup | None = None
+    place: str = ""  # where the backup is
+    lack: str = ""  # why no backup can become its files
+    problem: str = ""  # why no host can restore it
+    search_failure: str = ""  # why its repository could not be read
+    warnings: tuple[str, ...] = ()
+    missing_images: tuple[str, ...] = ()
 
-    def carry_out(self, entry: Json) -> None:
-        """Returns when the cluster has given the volume its new owner."""
-        owner = {"Node": entry["NodeID"]}
-        if entry["Action"] == "restore":
-            self._restore({**owner, "Snapshot": entry["Snapshot"]["ID"], "ReplaceGeneration": entry["Generation"]})
-            return
-        dump_volume = self.summary(entry)["dump_volume"]
-        if dump_volume and all(it["Name"] != dump_volume for it in volumes.managed_volumes(self._client)):
-            self._restore({**owner, "Snapshot": entry["Snapshot"]["ID"], "To": dump_volume})
-        self._entry()  # the owner has not come back meanwhile
-        is_empty = entry["Action"] == "empty"
-        consent = {"Empty": is_empty, "Force": is_empty, "Generation": entry["Generation"]}
-        self._client.post(f"{self._path}/adopt", {**owner, **consent})
+    @property
+    def way(self) -> Way:
+        """A volume never starts empty while a repository that may have its backups fails to answer."""
+        if self.intact:
+            return Way.ADOPT
+        if self.search_failure or self.problem:
+            return Way.BLOCKED
+        return Way.EMPTY if self.snapshot is None or self.snapshot.dump else Way.RESTORE
 
-    def _entry(self) -> Json:
-        for entry in self._client.get(f"/swarm-agent/v1/recovery/{self._lost_id}", node=self._node):
-            if entry["Volume"] == self._name:
-                return dict(entry)
-        raise ClientError(f"volume {self._name} has changed meanwhile; run the task again")
+    @property
+    def dump_volume(self) -> str:
+        """The second volume, which gets a backup that is a command's output; "" for other backups."""
+        return f"{self.volume}-dump-{self.snapshot.short_id}" if self.snapshot and self.snapshot.dump else ""
 
-    def _restore(self, request: Json) -> None:
-        if error := self._run("restore", request):
-            raise ClientError(f"volume {self._name} was not recovered: {error}; see {PAGE}")
+    def find_obstacle(self, *, may_start_empty: bool) -> str:
+        """Return why the volume cannot be recovered, or ""."""
+        if self.way is Way.EMPTY and not may_start_empty:
+            return self.lack or (f"it has only {self.snapshot}" if self.snapshot else "it has no backup of its files")
+        return (self.search_failure or self.problem) if self.way is Way.BLOCKED else ""
 
-    def _run(self, action: str, request: Json) -> str:
-        """Start a job as soon as the volume has no other one. Returns its error."""
 
-        def start() -> tuple[bool, str]:
-            try:
-                return True, self._client.post(f"{self._path}/{action}", request)["Job"]
-            except ApiError as error:
-                if "is busy with" not in error.reason:
-                    raise
-                return False, error.reason
+def read_plan(client: Client, lost: str, target: str = "") -> list[LostVolume]:
+    """Return the leader's plan for a lost node's volumes, from the backups that it knows of now."""
+    return [parse(LostVolume, entry) for entry in client.get(join_path("/swarm-agent/v1/recovery", lost), node=target)]
 
-        return self._outcome(self._until(start))
 
-    def _outcome(self, job: str) -> str:
-        def ask() -> tuple[bool, str]:
-            found = self._client.get(f"{self._path}/backups")
-            for outcome in found["Outcomes"]:
-                if outcome["Job"] == job:
-                    return True, outcome.get("Error", "")
-            running = found.get("Job") or {}
-            if running.get("ID") != job:
-                return True, "the job's result is not known any more"
-            return False, running.get("Step", "its job has not begun")
-
-        return self._until(ask)
-
-    def _until(self, ask: Any) -> str:
+def search_backups(jobs: Jobs, lost: str, target: str, planned: Iterable[LostVolume]) -> list[LostVolume]:
+    """Let the new owners read the repositories of these volumes, all at once. Returns their plans afterwards."""
+    started, failures = {}, {}
+    for entry in planned:
+        failures[entry.volume] = ""
         try:
-            return str(until(ask, self._timeout))
-        except TimedOut as error:
-            late = f"volume {self._name} is not recovered after {self._timeout} s"
-            raise ClientError(f"{late}; the cluster goes on, last seen: {error.last}") from None
+            if entry.configured:
+                started[entry.volume] = jobs.start(entry.volume, "backups/refresh", {"Node": entry.node_id}).job
+        except ClientError as error:
+            failures[entry.volume] = error.text
+    for name, job in started.items():
+        try:
+            failures[name] = jobs.await_outcome(name, job).error
+        except ClientError as error:
+            failures[name] = error.text
+    try:
+        plan = read_plan(jobs.client, lost, target) if failures else []
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return []  # the restore of an interrupted run has ended, and with it the last trace of a removed node
+    return [replace(entry, search_failure=failures[entry.volume]) for entry in plan if entry.volume in failures]
 
 
-def _backup(snapshot: Json, place: str) -> Json:
-    made = calendar.timegm(time.strptime(snapshot["Time"][:19], "%Y-%m-%dT%H:%M:%S"))
-    return {
-        "id": snapshot["ID"],
-        "time": snapshot["Time"],
-        "age": max(0, int(time.time()) - made),
-        "dump": snapshot["Dump"],
-        "size": snapshot["Size"],
-        "place": place,
-    }
+def await_earlier_restore(jobs: Jobs, name: str) -> None:
+    """Wait for the restore that an interrupted run has left."""
+    job = jobs.client.get(volumes.path_of(name, "backups")).get("Job") or {}
+    if job.get("Action") == "restore":
+        jobs.await_outcome(name, job["ID"])
 
 
-def described(name: str, summary: Json) -> str:
-    """The recovery as a module's action."""
-    host, backup = summary["node"], summary["backup"]
-    if summary["action"] == "adopt":
-        return f"adopted volume {name} on {host}, which has its data"
-    if summary["action"] == "restore":
-        return f"recovered volume {name} on {host} from backup {backup['id'][:8]} of {backup['time'][:19]}Z"
-    beside = f"; load the file dump of volume {summary['dump_volume']}" if backup else ""
-    return f"started volume {name} EMPTY on {host}{beside}"
+def recover_volume(jobs: Jobs, lost: str, entry: LostVolume, *, wait: bool = True) -> None:
+    """Carry out a plan that the user has agreed to. Its generation ties each request to the lost data. Without
+    `wait`, the new owner may still be installing adopted data. Raises ClientError."""
+    client, name = jobs.client, entry.volume
+    if obstacle := entry.find_obstacle(may_start_empty=True):
+        raise ClientError(f"volume {name} cannot be recovered: {obstacle}")
+    _check_still_lost(client, lost, entry)
+    if entry.snapshot is not None:
+        request = {"Snapshot": entry.snapshot.id, "Node": entry.node_id}
+        if entry.way is Way.RESTORE:
+            jobs.run(name, "restore", {**request, "ReplaceGeneration": entry.generation})
+            return
+        if all(it["Name"] != entry.dump_volume for it in volumes.managed_volumes(client)):
+            jobs.run(name, "restore", {**request, "To": entry.dump_volume})
+            _check_still_lost(client, lost, entry)
+    empty = entry.way is Way.EMPTY
+    adopted = volume_changes.adopt(client, name, entry.node_id, empty=empty, force=empty, generation=entry.generation)
+    if wait:
+        volume_changes.await_arrival(client, adopted, jobs.timeout)
+
+
+def _check_still_lost(client: Client, lost: str, entry: LostVolume) -> None:
+    """Raise ClientError unless the volume is as the user saw it. An owner that returns changes no generation."""
+    present = next((it for it in read_plan(client, lost) if it.volume == entry.volume), None)
+    if present is None or (present.generation, present.intact) != (entry.generation, entry.intact):
+        raise ClientError(f"volume {entry.volume} has changed meanwhile, so its data stays")

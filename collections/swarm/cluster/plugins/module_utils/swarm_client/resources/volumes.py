@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Any
 
 from ..api.client import Client
-from ..api.errors import ApiError
-from ..api.polling import TimedOut, until
+from ..api.errors import ApiError, ClientError
 
 LABEL = "swarm.volumes"
 """On a service, it makes volumes managed. On the cluster, it sets the default. On a node, it permits the removal."""
@@ -17,6 +15,13 @@ LEVEL = 3
 PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
 Json = dict[str, Any]
+
+
+def path_of(name: str, action: str = "") -> str:
+    """Return the API's path of a volume, or of one of its routes. Raises ClientError."""
+    if not name or "/" in name:
+        raise ClientError(f"{name!r} is not a volume name")
+    return f"{PATH}/{name}/{action}".removesuffix("/")
 
 
 def _listed(client: Client, path: str, **query: str) -> list[Json]:
@@ -56,34 +61,6 @@ def left_behind(client: Client, node_id: str) -> list[str]:
 def is_leaving(volume: Json) -> bool:
     """Whether a volume of a drained node moves, or is about to. One that no service uses stays."""
     return bool(volume.get("Move") or (volume["Services"] and not volume.get("Problem")))
-
-
-def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple[list[str], list[str]]:
-    """Wait until these volumes are in place and their tasks run. Returns the reasons of the tasks that have failed or
-    are late, and those of the tasks that wait for a user."""
-
-    def ask() -> tuple[bool, list[Json]]:
-        found = [wait for it in managed_volumes(client) if it["Name"] in names for wait in _waits(client, it)]
-        return all(wait["Outlook"] != "starting" for wait in found), found
-
-    try:
-        waits = until(ask, timeout) if names else []
-    except TimedOut as error:
-        waits = error.last
-    is_blocked = {wait["Reason"]: wait["Outlook"] == "blocked" for wait in waits}
-    return [text for text in is_blocked if not is_blocked[text]], [text for text in is_blocked if is_blocked[text]]
-
-
-def _waits(client: Client, volume: Json) -> list[Json]:
-    """An agent of an earlier release names no tasks."""
-    if volume["State"] in PASSING and not volume.get("Problem"):
-        return [{"Outlook": "starting", "Reason": volume_status(volume)}]
-    try:
-        return list(client.get(f"{PATH}/{volume['Name']}/backups").get("Waits", ()))
-    except ApiError as error:
-        if error.status != 404:  # removed meanwhile
-            raise
-        return []
 
 
 def summary(client: Client, volume: Json) -> Json:

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 from ...api.client import Client
-from ...api.errors import ApiError, ClientError
+from ...api.errors import ClientError
+from ...api.polling import poll
 from ...resources import volumes
+from ...resources.backup_jobs import Jobs, Started
 from ...resources.history import Recorder
 from ..changes import BackUp
 from ..desired import Json
 
 POLL = 0.3  # seconds
-_PASSING = ("busy", "starting")  # the kinds of refusals that end by themselves
 
 
 class BackupMaker:
@@ -31,11 +31,11 @@ class BackupMaker:
                 continue
             try:
                 started = self._start(name, change.repository, tell)
-                for member in started["Volumes"]:  # from now on, no later backup expires it
-                    self._recorder.note_backup(member, started["Job"], before)
-                for member in started["Volumes"]:
-                    snapshot = self._wait(member, started["Job"], tell)
-                    self._recorder.note_backup(member, started["Job"], before)
+                for member in started.volumes:  # from now on, no later backup expires it
+                    self._recorder.note_backup(member, started.job, before)
+                for member in started.volumes:
+                    snapshot = self._wait(member, started.job, tell)
+                    self._recorder.note_backup(member, started.job, before)
                     self._made.append({"Volume": member, "Before": before, "Snapshot": snapshot})
             except ClientError as error:
                 raise ClientError(
@@ -43,35 +43,23 @@ class BackupMaker:
                     f"Mend that and deploy again. To go on without a backup, remove the label swarm.backup.before "
                     f"of {change.short}."
                 ) from None
-            saved.update(started["Volumes"])
+            saved.update(started.volumes)
 
-    def _start(self, name: str, repository: str, tell: Callable[[str], None]) -> Json:
-        path, deadline = f"{volumes.PATH}/{name}/backups", time.monotonic() + self._timeout
-        wanted = f"{repository.strip().rstrip('/')}/{name}"
-        while True:
-            try:
-                if not repository or self._client.get(path)["Repository"] == wanted:
-                    return dict(self._client.post(path, {}))
-                obstacle = "the cluster has not applied its backup labels"
-            except ApiError as error:
-                is_coming = error.status == 404 and repository  # the leader has yet to see the service's volume
-                if not (error.kind in _PASSING or error.transient or is_coming):
-                    raise
-                obstacle = error.reason
-            if time.monotonic() > deadline:
-                raise ClientError(f"it has not begun after {self._timeout} s: {obstacle}")
+    def _start(self, name: str, repository: str, tell: Callable[[str], None]) -> Started:
+        """Start the backup once the leader has seen the service's volume and its new `repository`, if it has one."""
+        path, wanted = volumes.path_of(name, "backups"), f"{repository.strip().rstrip('/')}/{name}"
+        obstacle = "the cluster has not applied its backup labels"
+        for _waited in poll(self._timeout, POLL):
+            if not repository or (self._client.find(path) or {}).get("Repository") == wanted:
+                return Jobs(self._client, self._timeout, lambda line: tell(f"backup of {name}: {line}")).start(
+                    name, "backups", {}
+                )
             tell(f"waiting to back up {name}: {obstacle}")
-            time.sleep(POLL)
+        raise ClientError(f"it has not begun after {self._timeout} s: {obstacle}")
 
     def _wait(self, name: str, job: str, tell: Callable[[str], None]) -> Json:
-        while True:
-            found = self._client.get(f"{volumes.PATH}/{name}/backups")
-            for outcome in (it for it in found["Outcomes"] if it["Job"] == job):
-                if outcome.get("Error"):
-                    raise ClientError(outcome["Error"])
-                return dict(outcome["Snapshot"])
-            running = found.get("Job") or {}
-            if running.get("ID") != job:
-                raise ClientError("the cluster no longer knows its result")
-            tell(": ".join(filter(None, (f"backing up {name}", running.get("Step")))))
-            time.sleep(POLL)
+        tell(f"backing up {name}")
+        outcome = Jobs(self._client, tell=lambda line: tell(f"backing up {line}")).await_outcome(name, job)
+        if outcome.error or outcome.snapshot is None:
+            raise ClientError(outcome.error or "its job has saved no backup")
+        return outcome.snapshot.json

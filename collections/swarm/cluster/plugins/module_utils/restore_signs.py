@@ -1,3 +1,6 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
 """Looks for signs that the cluster of a state backup still runs.
 
 Only a TLS handshake with one of that cluster's own keys counts, because an old address may have a new owner. Nothing

@@ -1,3 +1,6 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
 """The steps of a restore that run on the first new manager. A label of the cluster says how far they have come, so
 each step can run again."""
 
@@ -11,14 +14,29 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from ..api.client import Client
-from ..api.errors import ApiError, ClientError, Unreachable
-from ..resources import volumes
-from ..resources.cluster import node_summary
-from ..resources.declare import ATTEMPTS, Access
-from . import restore_plan, restore_signs
-from .recovery_plan import PAGE
-from .restore_plan import LABEL, PAUSED, RESUMED, Json, Progress
+from ansible_collections.swarm.cluster.plugins.module_utils import restore_signs
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
+    ApiError,
+    ClientError,
+    Unreachable,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import restore_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.restore_plan import (
+    LABEL,
+    PAUSED,
+    RESUMED,
+    Json,
+    Progress,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import JobFailed, Jobs
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
+    node_summary,
+    set_labels,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Access
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
 
 OFFSITE = "/swarm-agent/v1/offsite"
 STATE = "_state"
@@ -58,7 +76,7 @@ class Restore:
             raise ClientError(
                 f"these servers are in a cluster, so nothing was changed: {', '.join(names)}\n"
                 "If an earlier run has finished the restore, there is nothing left to do. Otherwise use empty servers. "
-                f"If a manager of the lost cluster is left, restore nothing; see {PAGE}."
+                f"If a manager of the lost cluster is left, restore nothing; see {DISASTERS_PAGE}."
             )
         return {"changed": False, "begun": bool(node_ids)}
 
@@ -165,17 +183,7 @@ class Restore:
         return {it: plan["successors"].get(it, self._hosts[0]["hostname"]) for it in sorted(lost & old)}
 
     def _mark(self, progress: Progress | None) -> None:
-        for attempts_left in reversed(range(ATTEMPTS)):
-            cluster = self._client.get("/swarm")
-            labels = {name: text for name, text in cluster["Spec"]["Labels"].items() if name != LABEL}
-            spec = {**cluster["Spec"], "Labels": labels | ({LABEL: str(progress)} if progress else {})}
-            try:
-                self._client.post("/swarm/update", spec, version=cluster["Version"]["Index"])
-            except ApiError as error:
-                if not error.conflict or not attempts_left:
-                    raise
-            else:
-                return
+        set_labels(self._client, {LABEL: str(progress) if progress else ""})
 
     def _resume_backups(self) -> list[str]:
         """The new state must be safe before the restore counts as done. The volumes' data is in the repository."""
@@ -200,16 +208,10 @@ class Restore:
             raise ClientError(f"the cluster runs, but its state is not off the site: {reason}")
 
     def _back_up_state(self) -> None:
-        path = f"{volumes.PATH}/{STATE}/backups"
-
-        def is_idle() -> tuple[bool, str]:
-            return not self._client.get(path).get("Job"), "its job runs"
-
-        self._access.wait_until(is_idle, "an earlier state backup has not ended")
-        job = self._client.post(path, {})["Job"]
-        self._access.wait_until(is_idle, "the state backup has not ended")
-        if errors := [it["Error"] for it in self._client.get(path)["Outcomes"] if it["Job"] == job and it.get("Error")]:
-            raise ClientError(f"the cluster runs, but its state backup has failed: {errors[0]}")
+        try:
+            Jobs(self._client, self._params["wait_timeout"]).run(STATE, "backups", {})
+        except JobFailed as error:
+            raise ClientError(f"the cluster runs, but its state backup has failed: {error.reason}") from None
 
     def _begin_backups(self, names: Sequence[str]) -> list[str]:
         """Give the new hosts backups of their own. A large volume takes long, and the cluster reports a failure."""

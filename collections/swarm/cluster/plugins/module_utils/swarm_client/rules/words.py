@@ -1,8 +1,9 @@
-"""Counts and sizes in messages."""
+"""Counts, sizes and times in messages."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 
 
 def counted(number: float, one: str, many: str = "") -> str:
@@ -44,3 +45,13 @@ def listed(names: Sequence[str], most: int = 3) -> str:
 def headed(name: str, text: str) -> str:
     """`NAME: TEXT`, or only the text if it begins with the name."""
     return text if not name or text.startswith(f"{name} ") else f"{name}: {text}"
+
+
+def moment_text(stamp: str) -> str:
+    """Format a time of the API for display."""
+    return f"{stamp[:10]} {stamp[11:19]} UTC"
+
+
+def parse_stamp(stamp: str) -> float:
+    """Return a time of the API in whole seconds since the epoch."""
+    return datetime.fromisoformat(f"{stamp[:19]}+00:00").timestamp()

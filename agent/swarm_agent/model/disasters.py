@@ -1,3 +1,0 @@
-"""Where messages send people after a disaster."""
-
-DISASTERS_PAGE = "docs/how-to/disasters.md"

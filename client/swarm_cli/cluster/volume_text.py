@@ -1,0 +1,28 @@
+"""What the verbs about volumes and backups print in the same way."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+
+from rich.console import Console
+
+from swarm_client.api.answers import Json
+from swarm_client.api.client import Client
+from swarm_client.operations import volume_changes
+from swarm_client.rules.words import age_text, parse_stamp, size_text
+
+
+def age(stamp: str) -> str:
+    return age_text(time.time() - parse_stamp(stamp))
+
+
+def place(copy: Json) -> str:
+    """Where a copy of a repository in the cluster is."""
+    return f"{copy.get('Hostname')}:{copy.get('Path')} ({size_text(copy['Size'])})"
+
+
+def await_tasks(client: Client, console: Console, names: Collection[str], done: str) -> None:
+    """Wait for the tasks that a verb has restarted, so that the next command finds them running."""
+    for reason in volume_changes.require_tasks(client, names, done, tell=console.print):
+        console.print(f"Warning: {reason}")

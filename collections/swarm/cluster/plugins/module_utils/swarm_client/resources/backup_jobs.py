@@ -1,0 +1,143 @@
+"""Starts a job of a volume's backups, and waits for it: a backup, a restore, a proof, or a read of the repository."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass, field, replace
+
+from ..api import polling
+from ..api.answers import Json, parse
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError, Kind
+from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
+from ..rules.remedies import verb
+from ..rules.words import age_text, moment_text, parse_stamp
+from .volumes import path_of
+
+STATE = "_state"  # stands for the cluster's state in the place of a volume's name
+ID = 8  # characters of a backup's id that are shown, as in restic
+POLL = 0.3  # seconds
+START_WITHIN = 15 * 60.0
+"""Seconds that a backup or a command waits for a task to become healthy."""
+
+
+@dataclass(frozen=True)
+class Backup:
+    """`dump`: it is the output of a command. `hostname`: only that host's disk has it."""
+
+    id: str
+    time: str = ""
+    size: int = 0
+    dump: bool = False
+    generation: int = 0
+    number: int = 0
+    hostname: str = ""
+    json: Json = field(default_factory=dict)
+
+    @property
+    def short_id(self) -> str:
+        return self.id[:ID]
+
+    @property
+    def age(self) -> int:
+        """Seconds since it was made."""
+        return max(int(time.time() - parse_stamp(self.time)), 0)
+
+    def __str__(self) -> str:
+        kind = "dump" if self.dump else "backup"
+        return f"{kind} {self.short_id} of {moment_text(self.time)} ({age_text(self.age)} old)"
+
+
+@dataclass(frozen=True)
+class Started:
+    """A new job. The volumes of one task share a backup's job."""
+
+    job: str
+    volumes: tuple[str, ...] = ()
+    hostname: str = ""
+    snapshot: Backup | None = None
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """How a job ended for one volume. A backup may have been saved despite an `error`."""
+
+    error: str = ""
+    snapshot: Backup | None = None
+
+
+class JobFailed(ClientError):
+    """A job has started, and has ended with an error."""
+
+
+@dataclass(frozen=True)
+class Jobs:
+    """`timeout` limits each wait; the cluster limits a job that runs. All methods raise ClientError."""
+
+    client: Client
+    timeout: float = FOREVER
+    tell: Tell = ignore
+
+    def start(self, name: str, action: str, request: Json) -> Started:
+        """Start a job as soon as the cluster has a leader, the volume has no other job, and its task runs."""
+        limits: dict[str, float] = {Kind.BUSY: FOREVER, Kind.STARTING: START_WITHIN, Kind.ELECTION: polling.PATIENCE}
+        kind, since = "", 0.0
+        for waited in poll(self.timeout, POLL):
+            try:
+                return parse(Started, self.client.post(path_of(name, action), request))
+            except ApiError as error:
+                if error.kind not in limits:
+                    raise
+                if error.kind != kind:
+                    kind, since = error.kind, waited
+                    self.tell(f"waiting: {error.reason}")
+                if waited - since > limits[kind]:
+                    raise
+                obstacle = error.reason
+        raise ClientError(f"the job of volume {name} has not begun after {self.timeout:g} s: {obstacle}")
+
+    def await_outcome(self, name: str, job: str) -> Outcome:
+        """Wait until a job has ended, and tell each of its steps."""
+        step, remedy = "", f"see {verb(f'volume backups {name}')}"
+        for _waited in poll(self.timeout, POLL):
+            found = read_patiently(
+                lambda: self.client.get(path_of(name, "backups")), f"the job may still run, {remedy}"
+            )
+            for outcome in found["Outcomes"]:
+                if outcome["Job"] == job:
+                    return parse(Outcome, outcome)
+            running = found.get("Job") or {}
+            if running.get("ID") != job:
+                raise ClientError("the job's result is not known any more", remedy=remedy)
+            if running.get("Step", step) != step:
+                step = running["Step"]
+                self.tell(f"{name}: {step}")
+        late = f"the job of volume {name} has not ended after {self.timeout:g} s"
+        raise ClientError(f"{late}; the cluster goes on, last seen: {step or 'it has started'}")
+
+    def run(self, name: str, action: str, request: Json) -> Started:
+        """Start a job, and wait for its success. Raises JobFailed."""
+        started = self.start(name, action, request)
+        if error := self.await_outcome(name, started.job).error:
+            raise JobFailed(error, name)
+        return started
+
+    def refresh(self, name: str, node: str = "") -> None:
+        """Let a host read the volume's repository. Raises JobFailed."""
+        started = self.start(name, "backups/refresh", {"Node": node})
+        if error := replace(self, tell=ignore).await_outcome(name, started.job).error:
+            raise JobFailed(f"cannot list the backups of {name} on {started.hostname}: {error}")
+
+    def plan_restore(self, name: str, request: Json) -> RestorePlan:
+        """Ask what a restore would do."""
+        return parse(RestorePlan, self.client.post(path_of(name, "restore"), {**request, "DryRun": True}))
+
+
+@dataclass(frozen=True)
+class RestorePlan:
+    """The user's consent must name the `generation`."""
+
+    snapshot: Backup
+    hostname: str
+    generation: int = 0
+    warnings: tuple[str, ...] = ()

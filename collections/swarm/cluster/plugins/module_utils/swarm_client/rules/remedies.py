@@ -1,0 +1,71 @@
+"""What a message advises: an action with its arguments, worded for the front end that the user has started.
+
+A user of `swarm` reads `swarm host add`, and a user of Ansible reads playbooks/add_nodes.yml. The command also runs
+playbooks. It then sets VARIABLE for Ansible's own process, and each play passes it on to the modules on the hosts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import os
+from collections.abc import Iterator
+from contextvars import ContextVar
+from dataclasses import dataclass
+
+DISASTERS_PAGE = "docs/how-to/disasters.md"
+VARIABLE, COMMAND = "SWARM_FRONT_END", "command"
+_in_command = ContextVar("in_command", default=False)
+
+
+class Action(enum.Enum):
+    """Each value has the command's wording and Ansible's. `{}` stands for the argument."""
+
+    VERB = "`swarm {}`", "`swarmctl {}`"
+    SAME_RUN = "this command", "this playbook"
+    INSTALL = "`swarm init`", "site.yml"
+    UPGRADE = "`swarm upgrade`", "playbooks/upgrade.yml"
+    RECOVER = "`swarm recover`", "playbooks/recover.yml"
+    ADD_HOST = "`swarm host add`", "playbooks/add_nodes.yml"
+    REMOVE_HOST = "`swarm host rm`", "playbooks/remove_node.yml"
+    REBOOT_HOST = "`swarm host reboot`", "playbooks/reboot.yml"
+    REPLACE_HOST = "`swarm host replace {}`", "playbooks/replace_node.yml -e swarm_node={}"
+    # Options of the same run.
+    ABANDON_VOLUMES = "--abandon-volumes", "-e swarm_abandon_volumes=true"
+    ACCEPT_COSTS = "--accept {}", "-e swarm_reboot_accept={}"
+    DROP_WRITES = "add --drop-writes", "set drop_writes, or in a playbook add -e swarm_drop_writes=true"
+    IGNORE_SERVICE = "--ignore-service {}", "-e swarm_reboot_ignore_services={}"
+    ROUTER_ADDRESS = "--router-address {}", "-e swarm_router_address={}"
+    TRIAL = "--trial", "-e swarm_restore_trial=true"
+
+    def __call__(self, *arguments: str) -> Remedy:
+        return Remedy(self, arguments)
+
+
+@dataclass(frozen=True)
+class Remedy:
+    """`str(remedy)` words it for the present front end, so a constant must not hold that text."""
+
+    action: Action
+    arguments: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        for_command, for_ansible = map(str, self.action.value)
+        if _in_command.get() or os.environ.get(VARIABLE) == COMMAND:
+            return " ".join(for_command.format(argument) for argument in self.arguments) or for_command
+        return for_ansible.format(",".join(self.arguments))
+
+
+def verb(words: str) -> Remedy:
+    """Advise a verb that both `swarm` and `swarmctl` have."""
+    return Action.VERB(words)
+
+
+@contextlib.contextmanager
+def advise_commands() -> Iterator[None]:
+    """Word this thread's remedies for a user of `swarm`."""
+    token = _in_command.set(True)
+    try:
+        yield
+    finally:
+        _in_command.reset(token)

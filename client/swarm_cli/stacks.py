@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
-from swarm_client.deploy.desired import Json
 from swarm_client.deploy.scaling import replicas_of
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.stack import NAMESPACE

@@ -7,7 +7,6 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 
@@ -16,14 +15,13 @@ from swarm_agent.model.stack.access import USER
 from swarm_agent.model.times import rfc3339
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-from swarm_client.api.client import Client, join_path
+from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.operations import access
+from swarm_client.operations.access import KEYS, Login
 
-KEYS, LOGINS = "/swarm-agent/v1/access-keys", "/swarm-agent/v1/access-logins"
 SSH_PORT = 22
 
-Login = dict[str, Any]
-"""A ManagerLogin."""
 FindAddresses = Callable[[], dict[str, tuple[str, int]]]
 """Gives the host and the port at which the user reaches each node, by its id. Only `swarm` knows some."""
 
@@ -65,16 +63,23 @@ def add_key(
     swarm access add ci --key ci.pub --role deploy --stack shop
     swarm access add anna --key anna.pub --role view --stack shop --stack blog --expires 90d
     """
-    grant = {"Role": role, "Stacks": stacks, "Allow": allow or []}
-    body = {"Name": name, "PublicKey": _public_key(key), "Grant": grant, "ExpiresAt": _expiry(expires)}
-    answer = client.post(KEYS, body, replace=replace)
-    if answer["Before"] is None:
-        console.print(f"added access key {name} ({answer['Key']['Fingerprint']})")
-    elif answer["Changes"]:
-        console.print(f"changed access key {name}: {'; '.join(answer['Changes'])}")
+    answer = access.put_key(
+        client,
+        name,
+        _public_key(key),
+        role=role,
+        stacks=stacks,
+        allow=allow or [],
+        expires_at=_expiry(expires),
+        replaces=replace,
+    )
+    if answer.before is None:
+        console.print(f"added access key {name} ({answer.key['Fingerprint']})")
+    elif answer.changes:
+        console.print(f"changed access key {name}: {'; '.join(answer.changes)}")
     else:
         console.print(f"access key {name} is unchanged")
-    for warning in answer["Warnings"]:
+    for warning in answer.warnings:
         console.print(f"warning: {warning}", style="yellow")
     console.print(f"The role limits the user {USER}. Where the key logs in as another user, it keeps those rights.")
     show_hosts(client, console, as_json=False, find_addresses=find_addresses)
@@ -121,7 +126,7 @@ def list_keys(client: Client, console: Console, as_json: bool) -> None:
 
 
 def remove_key(client: Client, console: Console, name: str) -> None:
-    client.delete(join_path(KEYS, name))
+    access.remove_key(client, name)
     console.print(f"removed access key {name}")
 
 
@@ -130,22 +135,27 @@ def show_hosts(client: Client, console: Console, as_json: bool, find_addresses: 
 
     It fails if no manager does, or if none tells its host keys.
     """
-    logins, reached = client.get(LOGINS), find_addresses()
+    logins, reached = access.check_logins(client), find_addresses()
     verdicts, urls, known_hosts = [], [], []
     for login in logins:
-        verdicts += _verdict(login, is_reached=login.get("Node") in reached)
-        host, port = reached.get(login.get("Node")) or (login.get("Address", ""), login.get("Port", SSH_PORT))
-        if keys := login.get("HostKeys"):  # without them, ssh would refuse the manager
+        verdicts += _verdict(login, is_reached=login.node in reached)
+        host, port = reached.get(login.node) or (login.address, login.port)
+        if keys := login.host_keys:  # without them, ssh would refuse the manager
             urls.append(_url(host, port))
             known_hosts += [f"{host if port == SSH_PORT else f'[{host}]:{port}'} {key}" for key in keys]
     hosts, known = ",".join(urls), "\n".join(known_hosts)
     if as_json:
-        console.print_json(data={**({"Host": hosts, "KnownHosts": known} if urls else {}), "Managers": logins})
+        console.print_json(
+            data={
+                **({"Host": hosts, "KnownHosts": known} if urls else {}),
+                "Managers": [login.json for login in logins],
+            }
+        )
     else:
         console.print("\n".join(["", *verdicts]))
-    if all(login.get("Problems") for login in logins):
+    if all(login.problems for login in logins):
         raise ClientError("no manager lets access keys log in", remedy="repair that, and run `swarm access hosts`")
-    if all(login.get("Problems") or not login.get("HostKeys") for login in logins):
+    if all(login.problems or not login.host_keys for login in logins):
         raise ClientError("no usable manager told its host keys; the access keys stay, so run `swarm access hosts`")
     if not as_json:
         console.print("\nSet these variables, and put the private key into SWARM_SSH_KEY.")
@@ -154,15 +164,14 @@ def show_hosts(client: Client, console: Console, as_json: bool, find_addresses: 
 
 
 def _verdict(login: Login, *, is_reached: bool) -> list[str]:
-    lines = [f"keys cannot log in: {problem}" for problem in login.get("Problems", ())]
-    lines += [f"not checked: {reason}" for reason in login.get("Unchecked", ())]
-    if not login.get("HostKeys"):
+    lines = login.findings
+    if not login.host_keys:
         lines.append("its host keys are unknown, so the variables leave it out")
     elif not lines:
         lines.append("it has the keys, and sshd's settings allow them")
-    if login.get("HostKeys") and not is_reached:
-        lines.append(f"the variables have its address in the cluster, {login.get('Address', '')}, which may be private")
-    return [f"{login['Hostname']}: {line}" for line in lines]
+    if login.host_keys and not is_reached:
+        lines.append(f"the variables have its address in the cluster, {login.address}, which may be private")
+    return [f"{login.hostname}: {line}" for line in lines]
 
 
 def _url(address: str, port: int) -> str:

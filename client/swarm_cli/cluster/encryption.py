@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from rich.console import Console
@@ -12,11 +11,10 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.api.polling import ignore
+from swarm_client.operations.encryption import PATH, await_setting, find_obstacles
 from swarm_client.resources.cluster import set_labels
 
-PATH = "/swarm-agent/v1/encryption"
-POLL = 0.25  # seconds
-PROGRESS = 10.0  # seconds between lines while the command waits
 CLEAR_PATIENCE = 15.0  # seconds without a further answer in clear text, after which `off` gives up
 DOES = {
     "off": "sends clear text",
@@ -45,16 +43,17 @@ def encryption(client: Client, console: Console, setting: str | None, timeout: i
 
     A change restarts no task and keeps open connections.
     """
-    report = _read(client)
+    if (report := client.find(PATH)) is None:
+        raise ClientError("this cluster's agent is too old to encrypt all traffic", remedy="run `swarm upgrade`")
     if setting is not None:
-        can_return, progress = _is_done(report, ON), None if as_json else console
+        can_return, tell = not find_obstacles(report, ON), ignore if as_json else console.print
         if report["Setting"] != setting:
             set_labels(client, {LABEL: setting})
-        report = _wait(client, progress, setting, timeout, CLEAR_PATIENCE if can_return else timeout)
+        report = await_setting(client, setting, timeout, CLEAR_PATIENCE if can_return else timeout, tell)
         if report["Blocked"] and can_return:
             set_labels(client, {LABEL: ON})
-            after = _wait(client, progress, ON, timeout, timeout)
-            outcome = "is on again" if _is_done(after, ON) else f"is turning on again ({_obstacles(after)})"
+            obstacles = find_obstacles(await_setting(client, ON, timeout, tell=tell), ON)
+            outcome = f"is turning on again ({obstacles})" if obstacles else "is on again"
             raise ClientError(f"cannot turn encryption off, because {report['Blocked']}. Encryption {outcome}")
     if as_json:
         console.print_json(data=report)
@@ -67,9 +66,9 @@ def encryption(client: Client, console: Console, setting: str | None, timeout: i
         _show(console, report)
         for problem in report["Problems"]:
             console.print(f"  {problem}")
-    if setting is not None and not _is_done(report, setting):
+    if setting is not None and (obstacles := find_obstacles(report, setting)):
         raise ClientError(
-            f"encryption is not {setting} for all hosts after {timeout} s: {_obstacles(report)}. "
+            f"encryption is not {setting} for all hosts after {timeout} s: {obstacles}. "
             "The cluster keeps the setting, and goes on when it can"
         )
 
@@ -88,43 +87,6 @@ def of_this_host(told: dict[str, Any] | None) -> str:
     if told.get("Silent"):
         parts.append(f"no answer from {', '.join(told['Silent'])}")
     return "; ".join(filter(None, [*parts, told.get("Problem")]))
-
-
-def _read(client: Client) -> dict[str, Any]:
-    try:
-        return dict(client.get(PATH))
-    except ClientError as error:
-        if error.status == 404:
-            raise ClientError(
-                "this cluster's agent is too old to encrypt all traffic", remedy="run `swarm upgrade`"
-            ) from None
-        raise
-
-
-def _wait(client: Client, console: Console | None, setting: str, timeout: int, patience: float) -> dict[str, Any]:
-    """The report when all hosts follow the setting, at the timeout, or when the same hosts were blocked for
-    `patience` seconds."""
-    began = told = changed = time.monotonic()
-    blocked = ""
-    while not _is_done(report := _read(client), setting) and time.monotonic() - began < timeout:
-        if report["Blocked"] != blocked:
-            blocked, changed = report["Blocked"], time.monotonic()
-        elif blocked and time.monotonic() - changed >= patience:
-            break
-        if console is not None and time.monotonic() - told >= PROGRESS:
-            told = time.monotonic()
-            console.print(f"waiting: {_obstacles(report)}")
-        time.sleep(POLL)
-    return report
-
-
-def _is_done(report: dict[str, Any], setting: str) -> bool:
-    return report["Setting"] == setting and report["Settled"] and not report["Problems"]
-
-
-def _obstacles(report: dict[str, Any]) -> str:
-    unconfirmed = f"no confirmation from {', '.join(report['WaitingFor']) or 'the leader'}"
-    return "; ".join(filter(None, [report["Blocked"], *report["Problems"]])) or unconfirmed
 
 
 def _show(console: Console, report: dict[str, Any]) -> None:

@@ -13,7 +13,6 @@ Services need none of this: a host that lacks the image of a task gets it from o
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from rich.console import Console
@@ -24,6 +23,8 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.api.polling import FOREVER
+from swarm_client.resources import image_copies
 from swarm_client.resources.cluster import set_labels
 from swarm_client.rules.words import counted, size_text
 
@@ -66,12 +67,7 @@ def copies(client: Client, console: Console, as_json: bool, without: str, wait: 
     if (client.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
         console.print("[]" if as_json else "The cluster keeps no spares until all its hosts are upgraded.")
         return
-    deadline = time.monotonic() + wait
-    while True:
-        found = client.get("/swarm-agent/v1/images/copies", without=without)
-        if time.monotonic() >= deadline or all(one["State"] not in ("checking", "copying") for one in found):
-            break
-        time.sleep(0.5)
+    found = image_copies.await_copies(client, wait, without=without)
     if as_json:
         console.print_json(data=found)
     else:
@@ -124,19 +120,11 @@ def images(found: list[dict[str, Any]]) -> TextTable:
 
 def push(client: Client, console: Console, image: str, nodes: list[str], source: str) -> None:
     """Start the distribution and wait for all hosts to finish. The command fails if any host fails."""
-    request = {"Reference": image, "Nodes": nodes, "Source": source, "Start": True}
-    reported: dict[str, str] = {}
-    while True:
-        outcome = client.post("/swarm-agent/v1/images/push", request)["Outcome"]
-        for host, result in sorted(outcome.items()):
-            if result and host not in reported:
-                reported[host] = result
-                console.print(f"{host}: {'has it' if result == 'done' else result}")
-        if len(reported) == len(outcome):
-            break
-        request["Start"] = False
-        time.sleep(0.5)
-    failed = sorted(host for host, result in reported.items() if result != "done")
+    reported = {}
+    for host, result in image_copies.push(client, image, source, nodes, FOREVER):
+        reported[host] = result
+        console.print(f"{host}: {'has it' if result == image_copies.DONE else result}")
+    failed = sorted(host for host, result in reported.items() if result != image_copies.DONE)
     if failed:
         raise ClientError(f"{len(failed)} of {counted(len(reported), 'host')} did not get {image}: {', '.join(failed)}")
 

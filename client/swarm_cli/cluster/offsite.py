@@ -12,19 +12,16 @@ import json
 import os
 import secrets
 import sys
-import time
 from pathlib import Path
 
 from rich.console import Console
 
-from swarm_agent.model.backup.backups import STATE
-from swarm_agent.model.backup.offsite import MAX_SECRET, PATH, read_address
+from swarm_agent.model.backup.offsite import MAX_SECRET, read_address
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
-from swarm_client.api import polling
-from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import moment_text
 
@@ -70,19 +67,18 @@ def set_repository(
         read_address(repository)
     except ValueError as error:
         raise ClientError(str(error)) from None
-    request = {"Repository": repository, "Keys": _text_of(keys_file)}
-    if not _read(client)["PasswordSecret"]:
+    keys = _text_of(keys_file)
+    if not offsite.read_status(client).password_secret:
         password_file = password_file or Path.home() / f"swarm-state-{client.get('/swarm')['ID'][:12]}.key"
         if not password_file.exists():
             _write_password(password_file)
             console.print(f"A new password for the state backups is in {password_file}.")
-    if password_file is not None:
-        request["Password"] = _text_of(str(password_file))
-    is_changed = client.post(PATH, request)["Changed"]
-    found = _read(client)
+    password = _text_of(str(password_file)) if password_file is not None else ""
+    is_changed = offsite.set_repository(client, repository, keys, password)
+    found = offsite.read_status(client)
     _print_what_to_keep(console, found, password_file)
-    if not is_changed and not found["Paused"]:
-        client.post(f"{PATH}/sync", {})
+    if not is_changed and not found.paused:
+        offsite.start_sync(client)
     _finish(client, console)
 
 
@@ -118,25 +114,25 @@ def _write_password(path: Path) -> None:
         ) from None
 
 
-def _print_what_to_keep(console: Console, found: Json, password_file: Path | None) -> None:
-    password = f"in {password_file}" if password_file else f"the content of secret {found['PasswordSecret']}"
+def _print_what_to_keep(console: Console, found: offsite.Status, password_file: Path | None) -> None:
+    password = f"in {password_file}" if password_file else f"the content of secret {found.password_secret}"
     console.print("Keep these three outside the cluster, as in a password manager. They bring everything back:")
-    console.print(f"  the address   {found['Repository']}")
+    console.print(f"  the address   {found.repository}")
     console.print("  the keys      those that you gave to this command")
     console.print(f"  the password  {password}")
     if password_file is None:
         console.print("The cluster never shows that password. To test your copy of it, add --password-file FILE.")
     console.print(f"If all hosts are lost ({DISASTERS_PAGE}):")
-    restore = f"swarm restore {found['Repository']} SERVER... --keys-file FILE --password-file FILE"
+    restore = f"swarm restore {found.repository} SERVER... --keys-file FILE --password-file FILE"
     console.print(f"  {restore}")
 
 
 def status(client: Client, console: Console, as_json: bool) -> None:
     """Show the newest off-site backup of the state and of each volume. It fails if the copy is off, late or failed."""
-    found = _read(client)
+    found = offsite.read_status(client)
     if as_json:
-        console.print(json.dumps(found, indent=2))
-    elif not found["Repository"]:
+        console.print(json.dumps(found.json, indent=2))
+    elif not found.repository:
         raise ClientError("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
     else:
         _show(console, found)
@@ -144,87 +140,51 @@ def status(client: Client, console: Console, as_json: bool) -> None:
 
 def sync(client: Client, console: Console, init: bool) -> None:
     """Make a state backup, copy all backups that are missing, and check the repositories. It backs up no volume."""
-    _read(client)
-    client.post(f"{PATH}/sync", {"Init": init})
+    offsite.read_status(client)
+    offsite.start_sync(client, init=init)
     _finish(client, console)
 
 
 def resume(client: Client, console: Console) -> None:
     """Make this cluster the one that writes to the repository. The cluster that it was restored from must be gone."""
-    _read(client)
-    client.post(f"{PATH}/sync", {"Resume": True})
+    offsite.read_status(client)
+    offsite.start_sync(client, resume=True)
     _finish(client, console)
 
 
 def off(client: Client, console: Console) -> None:
     """Make no more copies, and forget the keys. The repository keeps what it has, and state backups stay on."""
-    if repository := _read(client)["Repository"]:
-        client.delete(PATH)
+    if repository := offsite.read_status(client).repository:
+        offsite.turn_off(client)
     console.print(f"The off-site copy is off.{f' {repository} keeps its backups.' if repository else ''}")
 
 
-def _read(client: Client) -> Json:
-    try:
-        return dict(client.get(PATH))
-    except ClientError as error:
-        if error.status == 404:
-            raise ClientError("an off-site copy needs release 0.7", remedy="upgrade the agents") from None
-        raise
-
-
 def _finish(client: Client, console: Console) -> None:
-    found = _wait(client, console)
+    found = offsite.await_results(client, tell=console.print)
     _show(console, found)
-    if behind := [_name(it) for it in found["Copies"] if it["State"] == "copying"]:
-        raise ClientError(f"the off-site copy still lacks {', '.join(behind)}", remedy="see swarm offsite status")
-    if not found["Paused"]:
+    if not found.paused:
         console.print("The off-site copy is in step.")
 
 
-def _wait(client: Client, console: Console) -> Json:
-    """The status when all results have come. The volumes wait for the state, so its failure ends the wait."""
-    told, answered = set[str](), time.monotonic()
-    while True:
-        try:
-            found, answered = _read(client), time.monotonic()
-        except ClientError as error:
-            if time.monotonic() > answered + polling.PATIENCE:
-                raise ClientError(f"{error.text}; the copy goes on, see swarm offsite status") from None
-        else:
-            if not found["Repository"]:
-                raise ClientError("the off-site copy was turned off meanwhile")
-            of_state = found["Copies"][0]
-            if not any(it["Busy"] for it in found["Copies"]) or (of_state.get("Problem") and not of_state["Busy"]):
-                return found
-            for line in sorted({f"{_name(it)}: {it['Step']}" for it in found["Copies"] if it.get("Step")} - told):
-                console.print(line)
-                told.add(line)
-        time.sleep(0.3)
-
-
-def _name(copy: Json) -> str:
-    return "cluster state" if copy["Volume"] == STATE else str(copy["Volume"])
-
-
-def _show(console: Console, found: Json) -> None:
+def _show(console: Console, found: offsite.Status) -> None:
     """Raises ClientError if a copy has a problem."""
-    console.print(f"Off-site copy in {found['Repository']}")
-    table = TextTable("NAME", "STATE", "NEWEST KNOWN BACKUP" if found["Paused"] else "NEWEST BACKUP THERE")
-    for copy in found["Copies"]:
-        last = copy.get("Last")
-        if copy["State"] != "uncovered":
-            newest = f"{moment_text(last['Time'])} ({age(last['Time'])} old)" if last else "none"
-            table.add_row(_name(copy), copy["State"], newest)
+    console.print(f"Off-site copy in {found.repository}")
+    table = TextTable("NAME", "STATE", "NEWEST KNOWN BACKUP" if found.paused else "NEWEST BACKUP THERE")
+    for copy in found.copies:
+        last = copy.last
+        if copy.state != "uncovered":
+            newest = f"{moment_text(last.time)} ({age(last.time)} old)" if last else "none"
+            table.add_row(copy.title, copy.state, newest)
     console.print(table)
-    for copy in found["Copies"]:
-        if copy["State"] == "uncovered":
-            console.print(f"Not covered: {_name(copy)}: {copy['Reason']}.")
-        elif copy["State"] == "waiting":
-            advice = f"make one with: swarm volume backup {copy['Volume']}"
-            console.print(f"Not covered yet: {_name(copy)} has no backup; {advice}")
-    if found["Paused"]:
+    for copy in found.copies:
+        if copy.state == "uncovered":
+            console.print(f"Not covered: {copy.title}: {copy.reason}.")
+        elif copy.state == "waiting":
+            advice = f"make one with: swarm volume backup {copy.volume}"
+            console.print(f"Not covered yet: {copy.title} has no backup; {advice}")
+    if found.paused:
         console.print("The repository may have later backups than the restored state knows.")
         console.print("The copy is paused after a restore. If the former cluster is gone for good, run:")
         console.print("  swarm offsite resume")
-    if problems := [f"{_name(it)}: {it['Problem']}" for it in found["Copies"] if it.get("Problem")]:
+    if problems := [f"{it.title}: {it.problem}" for it in found.failing]:
         raise ClientError("\n".join(["the off-site copy is not in step", *problems]))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 from rich.console import Console
@@ -10,6 +9,7 @@ from rich.console import Console
 from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.api.polling import poll
 from swarm_client.rules.words import counted
 
 PATH = "/swarm-agent/v1/quorum"
@@ -19,12 +19,13 @@ POLL = 0.25  # seconds
 
 def without_leader(client: Client) -> dict[str, Any] | None:
     """This host's report if it is a manager that finds no leader; otherwise None. Raises NoAnswer."""
-    deadline = time.monotonic() + ELECTION
-    while (report := client.optional(PATH)) and report.get("Nodes") and not report["HasLeader"]:
-        if report.get("Leaderless", 0) >= ELECTION or time.monotonic() >= deadline:
-            return dict(report)
-        time.sleep(POLL)
-    return None
+    for _waited in poll(ELECTION, POLL):
+        report = dict(client.optional(PATH) or {})
+        if not report.get("Nodes") or report["HasLeader"]:
+            return None
+        if report.get("Leaderless", 0) >= ELECTION:
+            break
+    return report
 
 
 def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:

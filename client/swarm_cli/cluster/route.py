@@ -13,7 +13,6 @@ A service gets a name with the label swarm.http.host.
 from __future__ import annotations
 
 import contextlib
-import time
 from pathlib import Path
 
 import msgspec
@@ -27,6 +26,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.api.polling import poll
 
 PATH = "/swarm-agent/v1/routes"
 POLL = 0.25  # seconds
@@ -107,8 +107,7 @@ def renew(client: Client, console: Console, name: str, timeout: int) -> None:
     a failed order. Let's Encrypt allows 5 failures per name and hour, and 5 certificates per name and week."""
     old = _fetch(client, name).routes[0].certificate.id
     client.post(join_path(PATH, name, "renew"))
-    deadline = time.monotonic() + timeout
-    while True:
+    for _waited in poll(timeout, POLL):
         found = _fetch(client, name)
         new = found.routes[0].certificate
         behind = [router for router in found.routers if router.state in ("updating", "failing")]
@@ -116,12 +115,11 @@ def renew(client: Client, console: Console, name: str, timeout: int) -> None:
             raise ClientError(f"no new certificate for {name}: {new.error}")
         if new.id != old and not behind:
             break
-        if time.monotonic() >= deadline:
-            hosts = ", ".join(f"{router.hostname} ({router.error or router.state})" for router in behind)
-            what = "there is no new certificate yet" if new.id == old else f"the new one is not served by {hosts}"
-            reasons = "".join(f"; {text}" for text in (*found.routes[0].problems, *found.routes[0].warnings))
-            raise ClientError(f"after {timeout} s {what}{reasons}; the leader goes on, see: swarm route ls {name}")
-        time.sleep(POLL)
+    else:
+        hosts = ", ".join(f"{router.hostname} ({router.error or router.state})" for router in behind)
+        what = "there is no new certificate yet" if new.id == old else f"the new one is not served by {hosts}"
+        reasons = "".join(f"; {text}" for text in (*found.routes[0].problems, *found.routes[0].warnings))
+        raise ClientError(f"after {timeout} s {what}{reasons}; the leader goes on, see: swarm route ls {name}")
     console.print(f"{name} has a new certificate from {new.issuer}, valid until {new.not_after}")
     for router in found.routers:
         if router.state == "down":

@@ -15,7 +15,6 @@ from __future__ import annotations
 import base64
 import getpass
 import sys
-from typing import Any
 
 from rich.console import Console
 
@@ -23,10 +22,10 @@ from swarm_agent.model import limits
 from swarm_agent.model.service.depends_on import STACK
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 
-Json = dict[str, Any]
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
 _IN_PROJECT = "a deployment has made it; change or remove it in the project, and deploy"
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any
 
-Json = dict[str, Any]
+from swarm_client.api.answers import Json
 
 
 def running_counts(services: list[Json], nodes: list[Json], find_tasks: Callable[[Json], list[Json]]) -> list[int]:

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from swarm_cli.output import Output
+from swarm_client.api.answers import Json
 from swarm_client.api.client import SOCKET, Client
 from swarm_client.api.errors import ApiError, ClientError
+from swarm_client.api.reading import ATTEMPTS, Access
 from swarm_client.operations import availability, readiness, volume_changes
-from swarm_client.operations.availability import Json
 from swarm_client.resources.cluster import named_node, node_summary
-from swarm_client.resources.declare import ATTEMPTS, Access
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.manager import PATIENCE, connect

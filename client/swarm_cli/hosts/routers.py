@@ -7,12 +7,12 @@ import http.client
 import ipaddress
 import socket
 import subprocess
-import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 from swarm_agent.model.routing.routes import HEALTH_PATH
+from swarm_client.api.polling import poll
 
 from .server import Server
 
@@ -61,9 +61,9 @@ def ask_once(address: str, port: int, speaks_http: bool) -> str:
 
 
 def _ask(address: str, port: int) -> str:
-    deadline = time.monotonic() + _PATIENCE
-    while (reason := ask_once(address, port, port == HTTP)) and time.monotonic() < deadline:
-        time.sleep(1)
+    for _waited in poll(_PATIENCE, 1):
+        if not (reason := ask_once(address, port, port == HTTP)):
+            break
     return reason
 
 

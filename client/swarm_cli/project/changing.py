@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from swarm_cli.session import Session
+from swarm_client.api.reading import Access
 from swarm_client.deploy.changes import Change, Plan
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import read_deployed
@@ -14,7 +15,6 @@ from swarm_client.deploy.rollout.applying import Applier
 from swarm_client.deploy.rollout.lock import locked, this_user
 from swarm_client.deploy.rollout.rolling import Rollout
 from swarm_client.deploy.run import Outcome
-from swarm_client.resources.declare import Access
 from swarm_client.resources.history import Recorder
 from swarm_client.resources.service import Services
 

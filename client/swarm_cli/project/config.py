@@ -10,11 +10,11 @@ import yaml
 from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.builds import image_of
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import KINDS
-from swarm_client.deploy.desired import Json
 
 from .files import read_project, read_with_stored
 

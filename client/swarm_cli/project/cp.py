@@ -10,8 +10,8 @@ from swarm_cli.docker_cli import run_docker
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.desired import Json
 
 from .cp_mounts import check_source, check_target
 from .stack import Stack

@@ -9,9 +9,9 @@ import os
 import posixpath
 from pathlib import PurePosixPath
 
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.data.project_folders import CONTENT
-from swarm_client.deploy.desired import Json
 from swarm_client.deploy.state import mounts_in
 from swarm_client.resources.patch import read
 

@@ -11,13 +11,14 @@ from functools import partial
 from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Project, stack_name_of
 from swarm_client.compose.translation import translate
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import described
-from swarm_client.deploy.desired import Desired, Json, Options
+from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.selection import narrowed
 from swarm_client.deploy.progress import Status
 from swarm_client.deploy.reading import recall_folders

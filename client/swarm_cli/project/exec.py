@@ -5,15 +5,15 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
-import time
 from functools import partial
 
 from swarm_cli.arguments import Commands, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.desired import Json
+from swarm_client.api.polling import poll
 from swarm_client.transport.streams import open_stream
 
 from . import attach
@@ -76,9 +76,9 @@ def _request(options: argparse.Namespace) -> Json:
 
 
 def _exit_code(client: Client, id_: str) -> int | None:
-    deadline = time.monotonic() + GRACE
-    while (found := client.get(f"/exec/{id_}/json"))["Running"] and time.monotonic() < deadline:
-        time.sleep(0.1)
+    for _waited in poll(GRACE, 0.1):
+        if not (found := client.get(f"/exec/{id_}/json"))["Running"]:
+            break
     return None if found["Running"] else found["ExitCode"]
 
 

@@ -15,8 +15,8 @@ from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError, Kind
-from swarm_client.deploy.desired import Json
 from swarm_client.transport.streams import PIECE, Stream, open_stream
 
 from .stack import Stack

@@ -5,8 +5,8 @@ from __future__ import annotations
 from swarm_cli.arguments import Commands, add_format, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.deploy.data.backup_plans import ID, backups_of
-from swarm_client.deploy.desired import Json
 from swarm_client.resources.history import LEVEL, read_history
 
 from .known import check_name

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
-from swarm_client.deploy.desired import Json
 from swarm_client.deploy.scaling import REPLICAS, replicas_of
 from swarm_client.deploy.state import State
 from swarm_client.resources.history import services_in

@@ -22,8 +22,8 @@ from swarm_cli.arguments import Commands, add_services, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.desired import Json
 from swarm_client.resources.patch import read
 from swarm_client.rules.values import SECOND, duration
 from swarm_client.transport.streams import SYSTEM, open_stream

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from swarm_client.api.answers import Json
 from swarm_client.deploy.changes import (
     BackUp,
     BuildImage,
@@ -21,7 +22,7 @@ from swarm_client.deploy.changes import (
     Revive,
 )
 from swarm_client.deploy.data.project_folders import shown
-from swarm_client.deploy.desired import COMPOSE_LABEL, Json
+from swarm_client.deploy.desired import COMPOSE_LABEL
 from swarm_client.rules.label_rules import Place
 from swarm_client.rules.label_table import TABLE
 

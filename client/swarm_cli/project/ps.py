@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.deploy.desired import Json
+from swarm_client.api.answers import Json
 from swarm_client.deploy.traffic.public_ports import limited_to
 from swarm_client.resources.patch import read
 

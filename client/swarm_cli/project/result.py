@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from swarm_cli.output import Output
+from swarm_client.api.answers import Json
 from swarm_client.deploy import changes
 from swarm_client.deploy.data.project_folders import shown
-from swarm_client.deploy.desired import Json
 from swarm_client.deploy.run import Outcome
 
 from .plan_text import changed_variables

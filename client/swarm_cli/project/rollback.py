@@ -10,13 +10,13 @@ from functools import partial
 from swarm_cli.arguments import Commands, add_drop_writes, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.checking import refusals_of
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import folder_reading, merges, new_volumes
 from swarm_client.deploy.data.backup_plans import way_back
-from swarm_client.deploy.desired import Json
 from swarm_client.deploy.image.images import is_available
 from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.rollback import choose, plan_rollback

@@ -6,16 +6,16 @@ import argparse
 import contextlib
 import shlex
 import threading
-import time
 from dataclasses import dataclass
 from functools import partial
 
 from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.desired import Json
+from swarm_client.api.polling import poll
 from swarm_client.resources.patch import read
 from swarm_client.transport.streams import open_stream
 
@@ -117,8 +117,8 @@ class _Job:
 
     def reach(self, *states: str) -> Json:
         """Wait for one of these states, or for the command's own failure. Raises ClientError for any other end."""
-        begun, told = time.monotonic(), ""
-        while True:
+        told = ""
+        for waited in poll(self.timeout, POLL):
             task: Json = next(iter(self.client.get("/tasks", filters={"service": {self.id: True}})), {})
             state, error = read(task, "Status.State") or "new", read(task, "Status.Err") or ""
             if state in states or (state == "failed" and "non-zero exit" in error):
@@ -128,11 +128,9 @@ class _Job:
                     error or "the cluster has stopped the task, because its host or its volume is leaving"
                 )
             error = error or ("another task uses its volume" if task.get("DesiredState") == state == "ready" else "")
-            if (waited := time.monotonic() - begun) > self.timeout:
-                raise ClientError(f"the task is {state} after {self.timeout} s: {error}".removesuffix(": "))
             if waited > 2 and error not in ("", told):
                 self.output.aside(told := error)
-            time.sleep(POLL)
+        raise ClientError(f"the task is {state} after {self.timeout} s: {error}".removesuffix(": "))
 
     def remove(self) -> None:
         try:

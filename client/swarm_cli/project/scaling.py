@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
 
 from swarm_cli.session import Session
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.polling import poll
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.checking import refusals_of
-from swarm_client.deploy.desired import Json
 from swarm_client.deploy.progress import ENDED
 from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, replicas_of
@@ -90,8 +90,7 @@ class Scaling:
 
     def _await_surplus(self, short: str, count: int) -> bool:
         """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""
-        deadline = time.monotonic() + self._timeout
-        while True:
+        for _waited in poll(self._timeout, POLL):
             tasks = self.stack.tasks([self.state.services[self.state.full(short)]])
             alive = [task for task in tasks if task["Status"]["State"] not in ENDED]
             ending = [task for task in alive if not count or task["DesiredState"] == "remove"]
@@ -104,10 +103,8 @@ class Scaling:
                     [f"tasks of {short} may still run on {hosts}, which is down; they end when it is back"]
                 )
                 return False
-            if time.monotonic() > deadline:
-                cause = f"tasks of {short} may still run on {hosts} after {self._timeout} s"
-                raise ClientError(cause, remedy="see `swarm ps`")
-            time.sleep(POLL)
+        cause = f"tasks of {short} may still run on {hosts} after {self._timeout} s"
+        raise ClientError(cause, remedy="see `swarm ps`")
 
 
 def _shrinks(change: DeclareService) -> bool:

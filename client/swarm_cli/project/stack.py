@@ -10,9 +10,10 @@ from functools import cached_property
 
 from swarm_cli.session import Session
 from swarm_client.api import caller
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.deploy.data.anonymous_volumes import anonymous_folders
-from swarm_client.deploy.desired import RUN_STACK, Json
+from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.project.origin import place_of
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history

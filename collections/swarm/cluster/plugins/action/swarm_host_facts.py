@@ -5,14 +5,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 from ansible_collections.swarm.cluster.plugins.module_utils import system_needs, system_survey
-
-Json = dict[str, Any]
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 
 
 class ActionModule(ActionBase):

@@ -9,13 +9,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ansible.errors import AnsibleFilterError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
     LABEL,
     has_begun,
     reboot_text,
 )
-
-Json = dict[str, Any]
 
 
 def reboot_notes(nodes: Sequence[Json]) -> list[str]:

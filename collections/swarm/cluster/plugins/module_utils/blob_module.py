@@ -8,12 +8,9 @@ from __future__ import annotations
 import base64
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
-    Declaration,
-    run_and_exit,
-)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 
 BLOB_SPEC = {

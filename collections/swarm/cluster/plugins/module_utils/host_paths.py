@@ -9,15 +9,13 @@ import contextlib
 import json
 import os
 import re
-from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import firewall_hosts, hostfacts
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice
-
-Json = dict[str, Any]
 
 _CONFIG = "/etc/swarm-agent/agent.toml"
 _TUNNELS = ("wireguard", "tun", "ipip", "gre", "dummy")

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Plan
 
-Json = dict[str, Any]
 SECRETS = {
     "acme_eab_key": "swarm.http.acme.eab_secret",
     "acme_dns_options": "swarm.http.acme.dns_secret",

@@ -5,20 +5,19 @@
 
 from __future__ import annotations
 
-import time
-
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
     Kind,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     is_clone,
     manager_addrs,
     node_summary,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
 
 # Options for creating or joining a cluster.
 MEMBERSHIP_SPEC = {
@@ -186,15 +185,15 @@ class LocalNode(Declaration):
     def _request_join(self, remote, token):
         """Join through one manager. Retries during an election, which the previous manager's join may cause."""
         request = {**self.addresses(), "RemoteAddrs": [remote], "JoinToken": token}
-        deadline = time.monotonic() + self.params["wait_timeout"]
-        while True:
+        for _waited in poll(self.params["wait_timeout"], 0.5):
             try:
                 return self.client.post("/swarm/join", request)
             except ApiError as error:
                 # Do not retry a 503: the request timed out, but the join continues.
-                if not error.transient or error.status != 500 or time.monotonic() > deadline:
+                if not error.transient or error.status != 500:
                     raise
-            time.sleep(0.5)
+                refusal = error
+        raise refusal
 
     def leave(self, force):
         """Leave the cluster, if the host is in one."""
@@ -226,13 +225,11 @@ class LocalNode(Declaration):
     def _wait_for_join(self, patience):
         """Wait for a join that outlasted its request, and return whether it succeeded. If no manager answers within
         `patience` seconds, cancel the join so that the next manager can be tried."""
-        deadline = time.monotonic() + patience
-        while self.state(swarm := self.swarm()) == "pending" and not swarm.get("NodeID"):
-            if time.monotonic() > deadline:
-                self.client.post("/swarm/leave", force=1)
-                return False
-            time.sleep(0.5)
-        return self.state(self.wait_while_pending()) == "active"
+        for _waited in poll(patience, 0.5):
+            if self.state(swarm := self.swarm()) != "pending" or swarm.get("NodeID"):
+                return self.state(self.wait_while_pending()) == "active"
+        self.client.post("/swarm/leave", force=1)
+        return False
 
     def _until(self, ask):
         def told():

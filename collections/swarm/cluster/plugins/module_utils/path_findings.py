@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_ufw import Rule
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import ports_by_protocol
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
     is_behind_nat,
     is_public,
 )
 
-Json = dict[str, Any]
 Ports = Mapping[str, str]
 """Ports by protocol, such as 2377,7946 for tcp."""
 AT_SOURCE, OWN, ON_THE_WAY, UNKNOWN = "at the source", "own", "on the way", "unknown"

@@ -11,17 +11,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
 
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.encryption import of_new_cluster
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
     choose_by_paths,
     is_address,
 )
 
-Json = dict[str, Any]
 Facts = Mapping[str, Json]
 
 

@@ -9,9 +9,9 @@ import base64
 import os
 import time
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
@@ -20,8 +20,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
-
-Json = dict[str, Any]
 
 PATH = "/swarm-agent/v1/quorum"
 POLL = 0.5  # seconds

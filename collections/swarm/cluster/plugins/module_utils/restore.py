@@ -15,18 +15,19 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import restore_signs
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import restore_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.restore_plan import (
     LABEL,
     PAUSED,
     RESUMED,
-    Json,
     Progress,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
@@ -35,7 +36,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     node_summary,
     set_labels,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
 
 OFFSITE = "/swarm-agent/v1/offsite"

@@ -14,9 +14,9 @@ import socket
 import ssl
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
-Json = dict[str, Any]
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+
 HTTPS = 443
 _TIMEOUT = 8.0  # seconds
 _MOST_NAMES = 5  # one is enough, unless its certificate was renewed after the backup

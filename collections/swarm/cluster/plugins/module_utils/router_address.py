@@ -21,6 +21,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, ro
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
 from ansible_collections.swarm.cluster.plugins.module_utils.router_host import install_daemon
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.router_vrrp import (
     FOLDER,
@@ -32,7 +33,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 PROBE_SECONDS = 0.5
 _ARP, _IPV4, _ETHERNET, _REQUEST = 0x0806, 0x0800, 1, 1
-Json = dict[str, Any]
 
 
 def installed() -> str:

@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.files import write_a
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLDEST_HAPROXY, too_old
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
@@ -29,8 +30,6 @@ RUN_FOLDER = "/run/swarm-router"
 PROGRAM = "/usr/sbin/haproxy"
 PACKAGE = "haproxy"
 SHARING_LEVEL = 4
-
-Json = dict[str, Any]
 
 
 def installed_version() -> str:

@@ -9,6 +9,8 @@ import contextlib
 from dataclasses import replace
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hidden_diff
@@ -17,12 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
     MERGED,
     shown,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import (
-    LOCAL,
-    Desired,
-    Json,
-    Options,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL, Desired, Options
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import socket_of_host
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.images import (
     BUILD_ENVIRONMENT,
@@ -41,7 +38,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     shown_content,
     shown_stored,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.repositories import limited_to
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (

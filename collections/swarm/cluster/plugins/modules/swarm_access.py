@@ -103,9 +103,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     ClientError,
     Kind,
 )
-
-KEYS = "/swarm-agent/v1/access-keys"
-LOGINS = "/swarm-agent/v1/access-logins"
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import access
 
 
 def diff_of(before: dict[str, Any] | None, after: dict[str, Any] | None) -> dict[str, Any]:
@@ -116,10 +114,10 @@ def diff_of(before: dict[str, Any] | None, after: dict[str, Any] | None) -> dict
 
 
 def remove(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
-    for key in client.get(KEYS):
+    for key in client.get(access.KEYS):
         if key["Name"].lower() == module.params["name"].lower():
             if not module.check_mode:
-                client.delete(f"{KEYS}/{key['Name']}")
+                access.remove_key(client, key["Name"])
             result.update(changed=True, diff=diff_of(key, None))
 
 
@@ -127,24 +125,27 @@ def declare(module: AnsibleModule, client: Client, result: dict[str, Any]) -> No
     params, expires = module.params, module.params["expires"]
     if expires == "":
         module.fail_json(msg="expires is empty; give a date or a time, or omit it for a key that does not expire")
-    body = {
-        "Name": params["name"],
-        "PublicKey": params["public_key"],
-        "Grant": {"Role": params["role"], "Stacks": params["stacks"], "Allow": params["allow"]},
-        "ExpiresAt": expires or "",
-    }
-    answer = client.call("POST", KEYS, {"replace": True, "dry-run": module.check_mode}, body)
-    key, before = answer["Key"], answer["Before"]
-    result.update(changed=not before or bool(answer["Changes"]), key=key, diff=diff_of(before, key))
-    for warning in answer["Warnings"]:
+    grant = {option: params[option] for option in ("role", "stacks", "allow")}
+    change = access.put_key(
+        client,
+        params["name"],
+        params["public_key"],
+        **grant,
+        expires_at=expires or "",
+        replaces=True,
+        dry_run=module.check_mode,
+    )
+    result.update(
+        changed=not change.before or bool(change.changes), key=change.key, diff=diff_of(change.before, change.key)
+    )
+    for warning in change.warnings:
         module.warn(warning)
-    result["managers"] = managers = client.get(LOGINS)
-    for manager in managers:
-        for problem in manager.get("Problems", ()):
-            module.warn(f"{manager['Hostname']}: keys cannot log in: {problem}")
-        for reason in manager.get("Unchecked", ()):
-            module.warn(f"{manager['Hostname']}: not checked: {reason}")
-    if all(manager.get("Problems") for manager in managers):
+    logins = access.check_logins(client)
+    result["managers"] = [login.json for login in logins]
+    for login in logins:
+        for finding in login.findings:
+            module.warn(f"{login.hostname}: {finding}")
+    if all(login.problems for login in logins):
         raise ClientError("no manager lets access keys log in; see the warnings")
 
 

@@ -382,13 +382,13 @@ import contextlib
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import encryption
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan, read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_values import without_empty
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
@@ -512,20 +512,11 @@ class Cluster(LocalNode):
             self._update(rotate=False)
         self._confirm_encryption()
 
-    def _encryption_report(self):
-        """The report, or None if the agent is too old to have one."""
-        try:
-            return self.client.get(encryption.PATH)
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            return None
-
     def _prepare_encryption(self):
         """Fail before any change if encryption is wanted and a host cannot encrypt."""
         if not self.params["encryption"]:
             return
-        report = self._encryption_report()
+        report = self.client.find(encryption.PATH)
         refusal = report["Refusal"] if report else TOO_OLD
         if refusal and self.check:  # the same play may install what is missing
             self.warnings.append(refusal)
@@ -540,7 +531,7 @@ class Cluster(LocalNode):
         chosen = self.params["encryption"]
         if chosen is None and not self.params["host_addresses"]:
             return
-        report = self._encryption_report()
+        report = self.client.find(encryption.PATH)
         if report is None:
             if chosen is None and encryption.public(self.params["host_addresses"]):
                 self.warnings.append(f"containers' traffic crosses the internet in clear text: {TOO_OLD}")
@@ -551,12 +542,13 @@ class Cluster(LocalNode):
         if chosen is None or self.check or report["Settled"]:
             self.warnings += report["Problems"]
             return
-
-        def ask():
-            found = encryption.obstacles(self.client.get(encryption.PATH))
-            return not found, "; ".join(found)
-
-        self.wait_until(ask, f"encryption is not {report['Setting']} for all hosts")
+        setting = report["Setting"]
+        report = encryption.await_setting(self.client, setting, self.wait_timeout)
+        if obstacles := encryption.find_obstacles(report, setting):
+            way_back = ", or turn encryption on again" if report["Blocked"] else ""
+            raise ClientError(
+                f"encryption is not {setting} for all hosts after {self.wait_timeout} s: {obstacles}{way_back}"
+            )
 
     def _update(self, rotate):
         secrets = {

@@ -96,7 +96,6 @@ options:
 """
 
 import re
-import time
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
@@ -109,6 +108,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import PROGRAMS, Packages, engine_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 RELOAD_SECONDS = 30
@@ -158,20 +158,19 @@ def lacking_modules(module):
 def reload_options(module, unit, live_restore):
     """Reload the running engine's options. With `live_restore`, wait until that option is in effect."""
     unit.do("reload")
-    deadline = time.monotonic() + RELOAD_SECONDS
-    while live_restore:
+    if not live_restore:
+        return
+    for _waited in poll(RELOAD_SECONDS, 0.1):
         try:
             if Client(ENGINE_SOCKET, 10).get("/info").get("LiveRestoreEnabled"):
                 return
             reason = "it ignored the option"
         except ClientError as error:
             reason = str(error)
-        if time.monotonic() > deadline:
-            module.fail_json(
-                msg=f"The engine does not keep containers during a restart (live-restore): {reason}. "
-                f"It was not restarted. Check its log: journalctl --unit {unit.name}"
-            )
-        time.sleep(0.1)
+    module.fail_json(
+        msg=f"The engine does not keep containers during a restart (live-restore): {reason}. "
+        f"It was not restarted. Check its log: journalctl --unit {unit.name}"
+    )
 
 
 def runs_another(module):

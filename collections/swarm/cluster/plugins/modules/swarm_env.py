@@ -108,6 +108,7 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import (
@@ -115,10 +116,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
     HIDDEN_NEW,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import this_user
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
-    Declaration,
-    run_and_exit,
-)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Stored,
     Variables,

@@ -45,9 +45,9 @@ variables:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import list_variables
 
 KEYS = {"stack": "Stack", "name": "Name", "updated_at": "UpdatedAt", "user": "User", "files": "Files"}

@@ -65,15 +65,12 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
-    Declaration,
-    run_and_exit,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import image_copies
 
 IMAGES = "/swarm-agent/v1/images"
-PUSH = "/swarm-agent/v1/images/push"
 
 
 def named(hosts, name):
@@ -99,16 +96,10 @@ class Image(Declaration):
             self.note(f"copied {name} to {host}", {host: "absent"}, {host: "present"})
         if not missing or self.check:
             return
-        request = {"Reference": pinned, "Source": self.params["source"] or "", "Nodes": missing}
-        self.client.post(PUSH, {**request, "Start": True})
-        outcome = self.wait_until(lambda: self._ended(request), f"{name} is not on all hosts")
+        outcome = dict(image_copies.push(self.client, pinned, self.params["source"] or "", missing, self.wait_timeout))
         failed = [f"{host}: {end}" for host, end in sorted(outcome.items()) if end != "done"]
         if failed:
             raise ClientError(f"cannot copy {name} to {len(failed)} hosts: {'; '.join(failed)}")
-
-    def _ended(self, request):
-        outcome = self.client.post(PUSH, request)["Outcome"]
-        return (True, outcome) if all(outcome.values()) else (False, [host for host, end in outcome.items() if not end])
 
     def _meant(self, found):
         """Return the image's id on the source node."""

@@ -92,12 +92,9 @@ import difflib
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import resolve_ids, same_service, select_services
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
-    Declaration,
-    run_and_exit,
-)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import Services
 

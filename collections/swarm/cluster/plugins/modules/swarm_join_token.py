@@ -65,11 +65,8 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
-    Declaration,
-    run_and_exit,
-)
 
 ROLES = ("worker", "manager")
 

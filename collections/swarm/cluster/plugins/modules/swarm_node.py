@@ -186,6 +186,7 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     MEMBERSHIP_SPEC,
     LocalNode,
@@ -200,7 +201,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     node_summary,
     node_to_remove,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
     ROUTER_LABEL,

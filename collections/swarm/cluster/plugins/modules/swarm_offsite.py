@@ -79,13 +79,43 @@ paused:
   returned: success
 """
 
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.offsite import (
-    OffsiteSetting,
-    warnings_of,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import offsite
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import verb
+
+
+def declare(module: AnsibleModule, client: Client, result: dict[str, bool]) -> offsite.Status:
+    """Return the status afterwards. `result` says whether something has changed, also after a failure."""
+    params, check, is_wanted = module.params, module.check_mode, module.params["state"] == "present"
+    try:
+        status = offsite.read_status(client)
+    except ClientError as error:
+        is_too_old = error.kind == Kind.UNKNOWN_ROUTE
+        may_come_later = check and (is_too_old or error.no_cluster)
+        if not may_come_later and (is_wanted or not is_too_old):
+            raise
+        result["changed"] = is_wanted
+        return offsite.Status()
+    if not is_wanted:
+        result["changed"] = bool(status.repository)
+        if status.repository and not check:
+            offsite.turn_off(client)
+        return offsite.Status()
+    password = params["password"] or ""
+    result["changed"] = offsite.set_repository(client, params["repository"], params["keys"], password, dry_run=check)
+    if params["resume"] and (status.paused or status.failing):
+        result["changed"] = True
+        if not check:
+            offsite.start_sync(client, resume=True)
+    if check or not (result["changed"] or params["resume"]):
+        return status
+    status = offsite.await_results(client, params["wait_timeout"])
+    if problems := [f"{copy.volume}: {copy.problem}" for copy in status.failing]:
+        raise ClientError(f"the off-site copy is not in step: {'; '.join(problems)}")
+    return status
 
 
 def main() -> None:
@@ -102,15 +132,19 @@ def main() -> None:
         required_if=[("state", "present", ("repository", "keys"))],
         supports_check_mode=True,
     )
-    params = module.params
-    setting = OffsiteSetting(Client(params["socket"], params["timeout"]), check_mode=module.check_mode)
+    client, result = Client(module.params["socket"], module.params["timeout"]), {"changed": False}
     try:
-        status = setting.apply(params)
+        status = declare(module, client, result)
     except ClientError as error:
-        module.fail_json(changed=setting.changed, msg=error.reason)
-    for warning in warnings_of(status):
-        module.warn(warning)
-    module.exit_json(changed=setting.changed, copies=status["Copies"], paused=status["Paused"])
+        module.fail_json(msg=error.reason, **result)
+    for copy in status.copies:
+        if copy.problem:
+            module.warn(f"The off-site copy is not in step: {copy.volume}: {copy.problem}")
+        if copy.state in ("uncovered", "waiting"):
+            module.warn(f"The off-site copy does not cover {copy.volume}: {copy.reason or 'it has no backup yet'}")
+    if status.paused:
+        module.warn(f"The off-site copy is paused. If the former cluster is gone for good: {verb('offsite resume')}")
+    module.exit_json(copies=[copy.json for copy in status.copies], paused=status.paused, **result)
 
 
 if __name__ == "__main__":

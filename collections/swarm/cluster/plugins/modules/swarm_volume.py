@@ -164,6 +164,7 @@ actions:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
@@ -183,10 +184,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     find_node,
     node_summary,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import (
-    Declaration,
-    run_and_exit,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE

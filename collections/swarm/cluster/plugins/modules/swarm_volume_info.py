@@ -85,14 +85,15 @@ volumes:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.declare import Declaration
 
 
-def gather(reader: Declaration) -> list[volumes.Json]:
+def gather(reader: Declaration) -> list[Json]:
     """Read the chosen volumes. Raises ClientError."""
     names, node = reader.params["name"], reader.params["node"]
     nodes = reader.ask("/nodes")

@@ -22,12 +22,7 @@ def has_lost_access(error: ClientError) -> bool:
 
 def key_of(client: Client) -> dict[str, Any]:
     """The key's Name, Role, Stacks and Allow. It is empty for an administrator. Raises ClientError."""
-    try:
-        return dict(client.get(PATH))
-    except ApiError as error:
-        if error.status != 404:  # an older agent has no keys
-            raise
-        return {}
+    return dict(client.find(PATH) or {})  # an older agent has no keys
 
 
 def require_administrator(client: Client, what: str, remedy: str = "") -> None:

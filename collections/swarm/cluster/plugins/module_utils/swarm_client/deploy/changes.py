@@ -5,8 +5,9 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
+from ..api.answers import Json
 from ..resources.blobs import Wanted
-from .desired import Json, ProjectFolder
+from .desired import ProjectFolder
 
 
 @dataclass(frozen=True)

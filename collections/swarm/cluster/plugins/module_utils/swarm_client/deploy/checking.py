@@ -6,13 +6,14 @@ import base64
 import shlex
 from collections.abc import Callable
 
+from ..api.answers import Json
 from ..api.caller import key_of
 from ..api.client import Client
 from ..api.errors import ApiError
 from ..resources.routes import route_list
 from ..rules.label_rules import IGNORED
 from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove, Revive
-from .desired import Desired, Json
+from .desired import Desired
 from .plan.objects import missing_externals
 from .state import State
 

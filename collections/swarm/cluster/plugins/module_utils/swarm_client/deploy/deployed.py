@@ -7,15 +7,16 @@ import graphlib
 from collections.abc import Iterable
 from dataclasses import replace
 
+from ..api.answers import Json
+from ..api.reading import Access
 from ..resources import blobs, history, networks, patch
-from ..resources.declare import Access
 from ..resources.patch import labels_of
 from ..resources.service import force
 from ..resources.stack import KINDS
 from . import progress
 from .changes import DeclareService, Plan, Remove
 from .data import folder_reading
-from .desired import RUN_OF, RUN_STACK, STARTED, Json
+from .desired import RUN_OF, RUN_STACK, STARTED
 from .plan.objects import is_backup_password
 from .reading import read_stack, with_departed
 from .state import State, of_stack

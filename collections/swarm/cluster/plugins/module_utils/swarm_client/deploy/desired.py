@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NotRequired, TypedDict
+from typing import NotRequired, TypedDict
 
-Json = dict[str, Any]
+from ..api.answers import Json
+
 STARTED = "running"
 """The condition of a plain `depends_on`."""
 COMPOSE_LABEL = "swarm.task.compose"

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
+from ..api.answers import Json
 from ..resources import rollout
 from ..resources.patch import labels_of, read
+from ..resources.rollout import current_run
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
-from .desired import Json
 
 WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
 """A service that is UP has all its tasks. It is READY when they have lasted. One that is LIVE has all its new tasks,
@@ -34,12 +35,6 @@ class Status:
     running: int = 0
     desired: int = 0
     started: bool = False
-
-
-def current_run(service: Json, tasks: list[Json]) -> list[Json]:
-    """Return the tasks of a job's current run. For other services, that is all tasks."""
-    iteration = read(service, "JobStatus.JobIteration.Index") or 0
-    return [task for task in tasks if (read(task, "JobIteration.Index") or 0) == iteration]
 
 
 def is_finite(service: Json) -> bool:
@@ -110,8 +105,7 @@ class Watch:
     earlier: frozenset[str]
     settled: frozenset[str] = frozenset()
     _ended: dict[str, Any] = field(default_factory=dict)
-    _marker: object = None
-    _since: float = 0.0
+    _stability: rollout.Stability = field(default_factory=rollout.Stability)
 
     def status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
         """Return the status. `tasks` are those with the service's newest spec."""
@@ -127,16 +121,10 @@ class Watch:
         done = verdict.desired if state == ended == READY else verdict.running
         return Status(state, f"{text}: {reason}" if reason else text, done, verdict.desired, started)
 
-    def _lasted(self, marker: object, now: float) -> float:
-        """Return for how many seconds the situation has been the same."""
-        if marker != self._marker:
-            self._marker, self._since = marker, now
-        return now - self._since
-
     def _job(self, verdict: rollout.Verdict, ended: str, now: float) -> tuple[str, str]:
         if verdict.kind == rollout.DONE:
             return READY, "completed"
-        if self._lasted(ended, now) >= GIVEN_UP and ended == FAILED:
+        if self._stability.measure(ended, now) >= GIVEN_UP and ended == FAILED:
             return FAILED, "the job failed"
         return WORKING, f"{verdict.running}/{verdict.desired} completed"
 
@@ -145,7 +133,7 @@ class Watch:
     ) -> tuple[str, str]:
         update = read(service, "UpdateStatus.State") or ""
         counts = f"{verdict.running}/{verdict.desired} running"
-        lasted = self._lasted((verdict.kind, verdict.marker, ended), now)
+        lasted = self._stability.measure((verdict.kind, verdict.marker, ended), now)
         if ended == READY and not is_rolled_back(service) and not serves(service):
             return READY, "exited with code 0"
         if verdict.kind == rollout.FAILED:
@@ -165,11 +153,11 @@ class Watch:
             return LIVE, f"the new version {fact}; watching for failures"
         if verdict.kind == rollout.PROGRESS or any(task["DesiredState"] == "ready" for task in tasks):
             return WORKING, f"{verdict.running}/{verdict.desired} updated" if update == "updating" else counts
-        if verdict.kind == rollout.DONE and self.changed:
-            return READY, counts
         if not verdict.running and verdict.kind == rollout.STEADY and lasted >= HOLD:
             return READY, "no node matches its constraints"
-        return (READY if lasted >= self._hold(service, tasks) else UP), counts
+        if not self.changed:  # an earlier update does not vouch for the present tasks
+            verdict = replace(verdict, kind=rollout.STEADY)
+        return (READY if verdict.has_converged(lasted, self._hold(service, tasks)) else UP), counts
 
     def _hold(self, service: Json, tasks: list[Json]) -> float:
         may_crash = has_exited(tasks) and any(task["ID"] not in self.settled for task in tasks)

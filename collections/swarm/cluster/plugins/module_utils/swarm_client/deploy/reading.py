@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError
+from ..api.reading import Access
 from ..resources import history, networks, patch, volumes
-from ..resources.declare import Access
 from ..resources.patch import labels_of, read, write
 from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import IMAGE, PLATFORMS, Services
@@ -19,7 +20,7 @@ from .data.backup_plans import BEFORE
 from .data.kept_folders import may_have_data
 from .data.project_folders import path_of
 from .data.storage import User
-from .desired import LOCAL, Desired, Json, Options
+from .desired import LOCAL, Desired, Options
 from .image import platforms
 from .image.images import BuiltImages, declared_folders, for_each, images_in, reference_to
 from .state import LEVEL, Image, State, mounts_in, of_stack, repository_of

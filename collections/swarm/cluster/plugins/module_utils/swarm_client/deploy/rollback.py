@@ -10,6 +10,7 @@ import copy
 import re
 from collections.abc import Iterator
 
+from ..api.answers import Json
 from ..api.errors import ClientError
 from ..resources import blobs, patch, volumes
 from ..resources.patch import labels_of, read, write
@@ -24,7 +25,7 @@ from .data.merges import order_for
 from .data.project_folders import ORDER, PATH, labels_on, shown, version_of
 from .data.writes import content_of
 from .deployed import is_one_shot, needs_among, without_jobs
-from .desired import Json, Options
+from .desired import Options
 from .plan.planning import add_services, start_order
 from .plan.services import repeat_of
 from .state import FILES, State, mounts_in

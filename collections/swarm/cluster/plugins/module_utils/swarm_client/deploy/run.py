@@ -12,10 +12,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.polling import poll
+from ..api.reading import Access
 from ..resources import history, repositories, volumes
-from ..resources.declare import Access
 from ..resources.routes import HOST_LABEL, route_list
 from ..resources.service import Services
 from ..resources.service_values import image_name
@@ -27,7 +29,7 @@ from .checks import ancestry
 from .data import folder_reading, writes
 from .data.backing_up import BackupMaker
 from .data.project_folders import CONTENT
-from .desired import Desired, Json, Options
+from .desired import Desired, Options
 from .image.build_limit import limited
 from .image.images import BuiltImages, image_ids, pull_image
 from .image.spares import await_spares
@@ -262,9 +264,8 @@ def settled_urls(client: Client, routed: set[str], wait: bool = True) -> list[Js
 
 def _settled(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:
     """The items, as soon as none is busy or the time is over."""
-    deadline = time.monotonic() + (SETTLE_SECONDS if wait else 0)
-    while True:
+    for _waited in poll(SETTLE_SECONDS if wait else 0, POLL):
         items = ask()
-        if time.monotonic() >= deadline or all(item[key] != busy for item in items):
-            return items
-        time.sleep(POLL)
+        if all(item[key] != busy for item in items):
+            break
+    return items

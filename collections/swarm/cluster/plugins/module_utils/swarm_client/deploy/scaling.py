@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterator, Mapping
 
+from ..api.answers import Json
 from ..resources import volumes
 from ..resources.patch import labels_of, read, write
 from ..resources.service_values import mode_of
@@ -16,7 +17,6 @@ from . import progress
 from .changes import DeclareService, Plan
 from .data.backup_plans import COMMAND
 from .deployed import dependencies, is_one_shot, needs_among, specs_of, without_jobs
-from .desired import Json
 from .state import SLOT, State, mounts_in
 
 REPLICAS = "Mode.Replicated.Replicas"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
+from ..api.answers import Json
 from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
-from .desired import Json
 
 LEVEL = 4
 """The feature level with kept folders, project folders, and tasks that follow Compose."""

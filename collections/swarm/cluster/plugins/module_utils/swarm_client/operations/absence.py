@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator
-from typing import Any
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.polling import TimedOut, until
@@ -18,8 +18,6 @@ from ..resources.health import problems, short_by_drains
 from ..resources.patch import labels_of
 from ..resources.routes import ROUTER_LABEL, route_list, router_problem, routers_of
 from ..resources.volumes import managed_volumes
-
-Json = dict[str, Any]
 
 LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
 COSTS = ("volume", "data", "service", "router", "manager", "quorum")

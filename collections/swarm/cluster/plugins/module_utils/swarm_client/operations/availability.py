@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.reading import Access
 from ..deploy.data.folder_reading import losses_on
 from ..resources import volumes
-from ..resources.declare import Access
 
-Json = dict[str, Any]
 RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
 

@@ -1,15 +1,17 @@
-"""Decides whether a cluster encrypts all traffic between its hosts, and reads the agent's report about it. No I/O."""
+"""Decides whether a cluster encrypts all traffic between its hosts, and waits until the hosts follow the setting."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
+from ..api.answers import Json
+from ..api.client import Client
+from ..api.polling import FOREVER, Tell, ignore, poll
 from ..rules.address_choice import is_address, is_public
 
-Json = dict[str, Any]
 LABEL = "swarm.encryption"
 PATH = "/swarm-agent/v1/encryption"
+PROGRESS = 10.0  # seconds between the lines of a wait
 
 
 def public(addresses: Iterable[str]) -> list[str]:
@@ -39,10 +41,25 @@ def exposure(report: Json, addresses: Iterable[str]) -> str:
     )
 
 
-def obstacles(report: Json) -> list[str]:
-    """Why some host does not do what the setting says; empty if all do."""
-    if report["Blocked"]:
-        return [f"{report['Blocked']}, or turn encryption on again", *report["Problems"]]
-    if report["Problems"] or report["Settled"]:
-        return list(report["Problems"])
-    return [f"no confirmation from {', '.join(report['WaitingFor']) or 'the leader'}"]
+def find_obstacles(report: Json, setting: str) -> str:
+    """Return why some host does not follow the setting, or "" if all do."""
+    if found := "; ".join(filter(None, [report["Blocked"], *report["Problems"]])):
+        return found
+    is_done = report["Settled"] and (report["Setting"] or "off") == setting
+    return "" if is_done else f"no confirmation from {', '.join(report['WaitingFor']) or 'the leader'}"
+
+
+def await_setting(client: Client, setting: str, timeout: float, patience: float = FOREVER, tell: Tell = ignore) -> Json:
+    """Return the report when all hosts follow the setting, at the timeout, or when the same hosts were blocked for
+    `patience` seconds."""
+    blocked, blocked_at, told_at = "", 0.0, 0.0
+    for waited in poll(timeout):
+        report = dict(client.get(PATH))
+        if report["Blocked"] != blocked:
+            blocked, blocked_at = report["Blocked"], waited
+        if not (obstacles := find_obstacles(report, setting)) or (blocked and waited - blocked_at >= patience):
+            break
+        if waited - told_at >= PROGRESS:
+            told_at = waited
+            tell(f"waiting: {obstacles}")
+    return report

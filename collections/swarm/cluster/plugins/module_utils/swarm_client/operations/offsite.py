@@ -1,86 +1,93 @@
-"""Brings the off-site copy to the state that the module swarm_offsite asks for."""
+"""Reads and changes the off-site copy, and waits until it is in step. All functions raise ClientError."""
 
 from __future__ import annotations
 
-import time
-from typing import Any
+from dataclasses import dataclass, field
 
+from ..api import polling
+from ..api.answers import Json, parse
 from ..api.client import Client
-from ..api.errors import ApiError, ClientError, Unreachable
+from ..api.errors import ClientError, Kind
+from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
+from ..resources.backup_jobs import STATE, Backup
+from ..rules.remedies import verb
 
 PATH = "/swarm-agent/v1/offsite"
-POLL = 0.5  # seconds
-OFF: dict[str, Any] = {"Repository": "", "Paused": False, "Copies": []}
+POLL = 0.3  # seconds
 
 
-def problems_of(status: dict[str, Any]) -> list[str]:
-    return [f"{copy['Volume']}: {copy['Problem']}" for copy in status["Copies"] if copy.get("Problem")]
+@dataclass(frozen=True)
+class Copy:
+    """The off-site copy of one volume, or of the cluster's state."""
+
+    volume: str
+    state: str  # ok, waiting (for the first backup), copying, late, failed, paused or uncovered
+    busy: bool = False  # a result is still to come
+    last: Backup | None = None
+    problem: str = ""
+    reason: str = ""  # why it is uncovered
+    step: str = ""
+    json: Json = field(default_factory=dict)
+
+    @property
+    def title(self) -> str:
+        return "cluster state" if self.volume == STATE else self.volume
 
 
-def warnings_of(status: dict[str, Any]) -> list[str]:
-    found = [f"The off-site copy is not in step: {problem}" for problem in problems_of(status)]
-    for copy in status["Copies"]:
-        if copy["State"] in ("uncovered", "waiting"):
-            reason = copy.get("Reason", "it has no backup yet")
-            found.append(f"The off-site copy does not cover {copy['Volume']}: {reason}")
-    if status["Paused"]:
-        found.append("The off-site copy is paused. If the former cluster is gone for good: `swarmctl offsite resume`")
-    return found
+@dataclass(frozen=True)
+class Status:
+    """Without a `repository`, the copy is off. The state's copy comes first."""
+
+    repository: str = ""
+    paused: bool = False
+    password_secret: str = ""  # "": state backups are off
+    copies: tuple[Copy, ...] = ()
+    json: Json = field(default_factory=dict)
+
+    @property
+    def failing(self) -> list[Copy]:
+        return [copy for copy in self.copies if copy.problem]
 
 
-class OffsiteSetting:
-    """`changed` holds after a failure too."""
+def read_status(client: Client) -> Status:
+    """Return the status. For an agent before 0.7, the error has the kind UNKNOWN_ROUTE."""
+    if (found := client.find(PATH)) is None:
+        raise ClientError("an off-site copy needs release 0.7", remedy="upgrade the agents", kind=Kind.UNKNOWN_ROUTE)
+    return parse(Status, found)
 
-    def __init__(self, client: Client, *, check_mode: bool) -> None:
-        self._client, self._check_mode = client, check_mode
-        self.changed = False
 
-    def apply(self, params: dict[str, Any]) -> dict[str, Any]:
-        """Returns the status afterwards. Raises ClientError."""
-        is_wanted, status = params["state"] == "present", self._first_status()
-        if status is None:
-            if is_wanted and not self._check_mode:
-                raise ClientError("an off-site copy needs release 0.7; upgrade the agents")
-            self.changed = is_wanted
-            return OFF
-        if not is_wanted:
-            self.changed = bool(status["Repository"])
-            if self.changed and not self._check_mode:
-                self._client.delete(PATH)
-            return OFF
-        request = {"Repository": params["repository"], "Keys": params["keys"], "Password": params["password"] or ""}
-        self.changed = self._client.post(PATH, {**request, "DryRun": self._check_mode})["Changed"]
-        if params["resume"] and (status["Paused"] or problems_of(status)):
-            self.changed = True
-            if not self._check_mode:
-                self._client.post(f"{PATH}/sync", {"Resume": True})
-        if self._check_mode or not (self.changed or params["resume"]):
+def set_repository(client: Client, repository: str, keys: str, password: str, *, dry_run: bool = False) -> bool:
+    """Test the repository, and store it with its keys. Returns whether that is a change."""
+    request = {"Repository": repository, "Keys": keys, "Password": password, "DryRun": dry_run}
+    return bool(client.post(PATH, request)["Changed"])
+
+
+def start_sync(client: Client, *, init: bool = False, resume: bool = False) -> None:
+    """Ask for a new state backup, and for a copy and a check of each repository."""
+    client.post(f"{PATH}/sync", {"Init": init, "Resume": resume})
+
+
+def turn_off(client: Client) -> None:
+    """Make no more copies. The repository keeps what it has."""
+    client.delete(PATH)
+
+
+def await_results(client: Client, timeout: float = FOREVER, tell: Tell = ignore) -> Status:
+    """Return the status once each copy is in step or is `failing`. The volumes wait for the state, so its failure
+    ends the wait."""
+    remedy, told, last_busy = f"the copy goes on, see {verb('offsite status')}", set[str](), 0.0
+    for waited in poll(timeout, POLL):
+        status = read_patiently(lambda: read_status(client), remedy)
+        if not status.repository:
+            raise ClientError("the off-site copy was turned off meanwhile")
+        of_state, is_busy = status.copies[0], any(copy.busy for copy in status.copies)
+        behind = [copy.title for copy in status.copies if copy.busy or copy.state == "copying"]
+        if not behind or (status.failing and not is_busy) or (of_state.problem and not of_state.busy):
             return status
-        return self._in_step(params["wait_timeout"])
-
-    def _first_status(self) -> dict[str, Any] | None:
-        """None if the agents are too old, or in check mode before the cluster exists."""
-        try:
-            return dict(self._client.get(PATH))
-        except (ApiError, Unreachable) as error:
-            if (self._check_mode and error.no_cluster) or (isinstance(error, ApiError) and error.status == 404):
-                return None
-            raise
-
-    def _in_step(self, timeout: int) -> dict[str, Any]:
-        """The volumes wait for the state, so its failure ends the wait."""
-        deadline = time.monotonic() + timeout
-        while True:
-            status: dict[str, Any] = self._client.get(PATH)
-            if not status["Repository"]:
-                raise ClientError("the off-site copy was turned off meanwhile")
-            of_state = status["Copies"][0]
-            is_busy = any(copy["Busy"] for copy in status["Copies"])
-            if problems_of(status) and (not is_busy or (of_state.get("Problem") and not of_state["Busy"])):
-                raise ClientError(f"the off-site copy is not in step: {'; '.join(problems_of(status))}")
-            behind = [copy["Volume"] for copy in status["Copies"] if copy["Busy"] or copy["State"] == "copying"]
-            if not behind:
-                return status
-            if time.monotonic() > deadline:
-                raise ClientError(f"the off-site copy still lacks {', '.join(behind)} after {timeout} s; it goes on")
-            time.sleep(POLL)
+        last_busy = waited if is_busy else last_busy
+        if waited - last_busy > polling.PATIENCE:  # nothing is under way that would bring them in step
+            break
+        for line in sorted({f"{copy.title}: {copy.step}" for copy in status.copies if copy.step} - told):
+            told.add(line)
+            tell(line)
+    raise ClientError(f"the off-site copy still lacks {', '.join(behind)} after {waited:.0f} s", remedy=remedy)

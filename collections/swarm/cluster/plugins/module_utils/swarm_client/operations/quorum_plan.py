@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Mapping, Sequence
-from typing import Any
 
+from ..api.answers import Json
 from ..rules.remedies import DISASTERS_PAGE
 from ..rules.words import age_text
 from .recovery_plan import backup_text
-
-Json = dict[str, Any]
 
 FORCE, RESUME, FORGET = "force", "resume", "forget"
 _OUTSIDE = ("absent", "inactive")

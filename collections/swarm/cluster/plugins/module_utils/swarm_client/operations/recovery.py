@@ -10,18 +10,19 @@ import contextlib
 import time
 from collections.abc import Mapping, Sequence
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.polling import TimedOut, poll, until
+from ..api.reading import Access
 from ..deploy.progress import CRON_LABEL, runs_once
-from ..resources import volumes
+from ..resources import image_copies, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, service_summary, update_spec
-from ..resources.declare import Access
 from ..resources.patch import labels_of, read
 from ..resources.volumes import path_of
-from . import recovery_plan, restore_plan, volume_changes, volume_recovery
-from .recovery_plan import CONSTRAINTS, Json, is_lost, is_worse
+from . import offsite, recovery_plan, restore_plan, volume_changes, volume_recovery
+from .recovery_plan import CONSTRAINTS, is_lost, is_worse
 from .volume_recovery import LostVolume
 
 PATIENCE = 90.0
@@ -185,15 +186,7 @@ class Recovery:
     def _without_images(self) -> dict[str, str]:
         if volumes.level_of(self._client) < _IMAGE_LEVEL:
             return {}
-
-        def ask() -> tuple[bool, list[Json]]:
-            images = self._client.get("/swarm-agent/v1/images/copies")
-            return all(image["State"] != "checking" for image in images), images
-
-        try:
-            images = until(ask, self._patience, POLL)
-        except TimedOut as error:
-            images = error.last
+        images = image_copies.await_copies(self._client, self._patience, lambda image: image["State"] == "checking")
         return recovery_plan.without_images(images, self._client.get("/services"))
 
     # --- changing ----------------------------------------------------------------------------------------------------
@@ -336,9 +329,8 @@ class Recovery:
             lines = ["A new state backup has the present nodes."]
         except ClientError as error:
             lines = [f"The state has no new backup: {error.reason}. Try again with `swarmctl state backup`."]
-        with contextlib.suppress(ApiError):
-            copies = self._client.get("/swarm-agent/v1/offsite")["Copies"]
-            if failing := [it["Volume"] for it in copies if it["State"] in ("failed", "late")]:
+        with contextlib.suppress(ClientError):
+            if failing := [copy.volume for copy in offsite.read_status(self._client).failing]:
                 lines.append(f"The off-site copy of {', '.join(failing)} is not in step; run `swarmctl offsite sync`.")
         return lines
 

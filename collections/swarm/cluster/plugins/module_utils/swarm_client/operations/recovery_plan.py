@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any
 
+from ..api.answers import Json
 from ..resources.backup_jobs import Backup
 from ..resources.patch import labels_of, read
 from ..rules.remedies import DISASTERS_PAGE
 from ..rules.words import age_text, moment_text, parse_stamp
 from .volume_recovery import LostVolume, Way
 
-Json = dict[str, Any]
 CONSTRAINTS = "TaskTemplate.Placement.Constraints"
 _STACK = "com.docker.stack.namespace"
 _EQUALS = re.compile(r"\s*([\w.-]+)\s*==\s*(.*?)\s*")

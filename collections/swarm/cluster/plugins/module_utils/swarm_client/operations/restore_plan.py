@@ -11,14 +11,14 @@ import datetime
 import ipaddress
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from ..api.answers import Json
 from ..rules.address_choice import is_address
 from ..rules.remedies import DISASTERS_PAGE
 from . import encryption
 from .recovery_plan import backup_text, image_lines
 
-Json = dict[str, Any]
 LABEL = "swarm.cluster.restore"
 PAUSED = "paused"
 RESUMED = "resumed"

@@ -12,10 +12,11 @@ from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
 from typing import IO
 
+from ..api.answers import Json
 from ..api.client import SOCKET
 from ..api.errors import ClientError
 from ..compose.builds import Build
-from ..deploy.desired import Json, Recipe
+from ..deploy.desired import Recipe
 from ..deploy.image.images import BUILD_ENVIRONMENT, build_command
 
 VARIABLE = "SWARM_LOCAL_ENGINE"

@@ -12,11 +12,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from ..api.answers import Json
 from ..api.errors import ClientError
 from ..compose.build_context import Context
 from ..compose.builds import Build
 from ..compose.translation import Translation
-from ..deploy.desired import Json, Recipe, Taken
+from ..deploy.desired import Recipe, Taken
 from ..resources.service_values import image_name
 
 _EPOCH = datetime.fromtimestamp(0, UTC)

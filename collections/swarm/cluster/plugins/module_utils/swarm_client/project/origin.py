@@ -8,15 +8,14 @@ import subprocess
 from collections.abc import Iterable
 from itertools import zip_longest
 from pathlib import Path
-from typing import Any
 
+from ..api.answers import Json
 from ..compose.build_context import Context
 from ..compose.builds import Build
 from ..compose.project import Project
 from ..deploy.rollout.lock import this_user
 from ..resources.repositories import remote_of
 
-Json = dict[str, Any]
 MOST_ANCESTORS = 1000
 MOST_RECORDED = 100  # ancestors in an entry of the history
 MOST_CLONES = 5  # in a chain of local remotes

@@ -7,7 +7,7 @@ from typing import Any
 
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from .declare import ATTEMPTS
+from ..api.reading import ATTEMPTS
 from .patch import read
 
 

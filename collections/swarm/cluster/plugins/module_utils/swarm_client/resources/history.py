@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from typing import Any
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from . import volumes
 
-Json = dict[str, Any]
 PATH = "/swarm-agent/v1/deployments"
 LEVEL = 4
 _RECORDED = ("User", "Commit", "Restores", "Source", "Lineage")

@@ -8,9 +8,9 @@ template share their roots, so commits alone decide only if a remote is missing.
 from __future__ import annotations
 
 import re
-from typing import Any
 
-Json = dict[str, Any]
+from ..api.answers import Json
+
 LEVEL = 5
 _ONLY = "(only "
 _URL = re.compile(r"[a-z+]+://(?:[^/]*@)?(?P<host>[^/]*?)(?::\d*)?/(?P<path>[^?#]*).*")

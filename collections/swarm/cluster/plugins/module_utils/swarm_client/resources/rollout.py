@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ..api.answers import Json
 from ..rules.values import SECOND
 from .patch import read
 from .service_values import mode_of
@@ -33,6 +34,31 @@ class Verdict:
     desired: int
     hold: int = 0
     marker: tuple = ()  # ids of the running tasks, which must not change during `hold`
+
+    def has_converged(self, lasted: float, hold: float) -> bool:
+        """Return whether the service has converged, if this verdict has `lasted` and steady tasks must last for `hold`
+        seconds. swarm_service holds for the monitor window, as Docker does. A deployment chooses its own time."""
+        return self.kind == DONE or (self.kind == STEADY and lasted >= hold)
+
+
+@dataclass
+class Stability:
+    """Remembers since when a service's situation has been the same."""
+
+    situation: object = None
+    since: float = 0.0
+
+    def measure(self, situation: object, now: float) -> float:
+        """Return for how many seconds this situation has lasted."""
+        if situation != self.situation:
+            self.situation, self.since = situation, now
+        return now - self.since
+
+
+def current_run(service: Json, tasks: list[Json]) -> list[Json]:
+    """Return the tasks of a job's current run. For other services, that is all tasks."""
+    iteration = read(service, "JobStatus.JobIteration.Index") or 0
+    return [task for task in tasks if (read(task, "JobIteration.Index") or 0) == iteration]
 
 
 def monitor(spec):
@@ -73,8 +99,7 @@ def evaluate(service, tasks, nodes):
 
 
 def _evaluate_job(service, tasks, nodes, mode):
-    iteration = read(service, "JobStatus.JobIteration.Index") or 0
-    current = [task for task in tasks if (read(task, "JobIteration.Index") or 0) == iteration]
+    current = current_run(service, tasks)
     complete = sum(task["Status"]["State"] == "complete" for task in current)
     if mode == "replicated-job":
         desired = read(service["Spec"], "Mode.ReplicatedJob.TotalCompletions")

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import re
 import time
-from typing import Any
 
+from ..api.answers import Json
 from ..api.client import Client
-from ..api.errors import ApiError
 from .patch import labels_of
 
 ROUTER_LABEL = "swarm.http.router"
 HOST_LABEL = "swarm.http.host"
 ELECTION = 3  # seconds after which a router that hears no holder has taken a floating address, and has reported it
-Json = dict[str, Any]
 
 
 def split_label(name: str) -> tuple[str, str]:
@@ -38,12 +36,7 @@ def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
 
 def route_list(client: Client) -> Json:
     """The cluster's Routes and Routers. An agent of an earlier release has none."""
-    try:
-        return dict(client.get("/swarm-agent/v1/routes"))
-    except ApiError as error:
-        if error.status != 404:
-            raise
-        return {"Routes": [], "Routers": []}
+    return dict(client.find("/swarm-agent/v1/routes") or {"Routes": [], "Routers": []})
 
 
 def routers_of(client: Client, nodes: list[Json]) -> list[Json]:

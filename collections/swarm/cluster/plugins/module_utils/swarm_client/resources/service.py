@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import time
-
 from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Unreachable
+from ..api.polling import poll
 from ..rules.values import SECOND
 from . import rollout, volumes
 from .patch import Option, plan, read, write
@@ -244,8 +243,9 @@ class Services:
         """Remove the service. With `wait`, wait until its tasks are gone. `skip_lost` only warns of those on hosts that
         are down."""
         self.client.delete(f"/services/{service['ID']}")
-        deadline = time.monotonic() + timeout
-        while wait:
+        if not wait:
+            return
+        for _waited in poll(timeout):
             left = [task for task in self.client.get("/tasks") if task.get("ServiceID") == service["ID"]]
             nodes = self.client.get("/nodes") if left and skip_lost else []
             lost = {it["ID"]: read(it, "Description.Hostname") for it in nodes if read(it, "Status.State") == "down"}
@@ -253,12 +253,10 @@ class Services:
                 for host in sorted({lost[task["NodeID"]] for task in left}):
                     self.warnings.append(f"{service['Spec']['Name']} may still run on {host}, until that host returns")
                 return
-            if time.monotonic() > deadline:
-                states = ", ".join(f"{task['ID']} {task['Status']['State']}" for task in left)
-                raise ClientError(
-                    f"{service['Spec']['Name']} is removed, but its tasks still exist after {timeout} s: {states}"
-                )
-            time.sleep(0.2)
+        states = ", ".join(f"{task['ID']} {task['Status']['State']}" for task in left)
+        raise ClientError(
+            f"{service['Spec']['Name']} is removed, but its tasks still exist after {timeout} s: {states}"
+        )
 
     def observe(self, name):
         """Return the service and its current verdict."""
@@ -273,23 +271,17 @@ class Services:
     def wait(self, name, fresh, timeout, rolled_back=False):
         """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
         With `rolled_back`, wait for a completed rollback instead. Raises ClientError on failure or timeout."""
-        deadline = time.monotonic() + timeout
-        steady, marker = 0.0, None
-        while True:
+        stability = rollout.Stability()
+        for waited in poll(timeout):
             service, verdict = self.observe(name)
             state = read(service, "UpdateStatus.State") or ""
-            now = time.monotonic()
             if rolled_back and state == "rollback_completed" and verdict.running == verdict.desired:
                 return verdict
             if verdict.kind == rollout.FAILED and not (rolled_back and state == "rollback_completed"):
                 raise ClientError(verdict.text)
-            if not rolled_back:
-                if verdict.kind == rollout.DONE or (verdict.kind == rollout.STEADY and not fresh):
-                    return verdict
-                if verdict.kind != rollout.STEADY or verdict.marker != marker:
-                    steady, marker = now, verdict.marker
-                elif now - steady >= verdict.hold / SECOND:
-                    return verdict
-            if now > deadline:
-                raise ClientError(f"not converged after {timeout} s. {verdict.text}")
-            time.sleep(0.2)
+            hold = verdict.hold / SECOND if fresh else 0.0
+            if not rolled_back and verdict.has_converged(
+                stability.measure((verdict.kind, verdict.marker), waited), hold
+            ):
+                return verdict
+        raise ClientError(f"not converged after {timeout} s. {verdict.text}")

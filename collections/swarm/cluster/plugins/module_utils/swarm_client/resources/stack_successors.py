@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from ..api.answers import Json
 from .patch import read
 from .routes import claims_of
 
-Json = dict[str, Any]
 PRUNE = "--prune (prune in Ansible)"
 _OF_THE_SYSTEM = ("/dev/", "/etc/localtime", "/etc/timezone", "/proc/", "/run/", "/sys/", "/var/run/")
 

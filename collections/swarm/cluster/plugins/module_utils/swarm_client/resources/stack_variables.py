@@ -7,14 +7,13 @@ import hashlib
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 
 PATH = "/swarm-agent/v1/variables"
 _SHORTEST = 6  # characters; many variables share a value such as "false" by chance
-Json = dict[str, Any]
 
 
 @dataclass(frozen=True)
@@ -29,12 +28,7 @@ Variables = Mapping[str, Stored]
 
 
 def _listed(client: Client, path: str) -> list[Json]:
-    try:
-        return list(client.get(path))
-    except ApiError as error:
-        if error.status != 404:  # agents before 0.7 keep none
-            raise
-        return []
+    return list(client.find(path) or ())  # agents before 0.7 keep none
 
 
 def list_variables(client: Client, stack: str = "") -> list[Json]:

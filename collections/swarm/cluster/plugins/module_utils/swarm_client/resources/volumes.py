@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
+from ..api.answers import Json
 from ..api.client import Client
-from ..api.errors import ApiError, ClientError
+from ..api.errors import ClientError
 
 LABEL = "swarm.volumes"
 """On a service, it makes volumes managed. On the cluster, it sets the default. On a node, it permits the removal."""
@@ -14,7 +13,6 @@ PATH = "/swarm-agent/v1/volumes"
 LEVEL = 3
 PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
-Json = dict[str, Any]
 
 
 def path_of(name: str, action: str = "") -> str:
@@ -25,22 +23,13 @@ def path_of(name: str, action: str = "") -> str:
 
 
 def _listed(client: Client, path: str, **query: str) -> list[Json]:
-    try:
-        return list(client.get(path, **query))
-    except ApiError as error:
-        if error.status != 404:  # an agent of an earlier release has no volumes
-            raise
-        return []
+    return list(client.find(path, **query) or ())  # an agent of an earlier release has no volumes
 
 
 def level_of(client: Client) -> int:
     """The cluster's feature level; 0 if its agents know of none."""
-    try:
-        return int(client.get("/swarm-agent/v1/level")["Cluster"])
-    except ApiError as error:
-        if error.status != 404:
-            raise
-        return 0
+    found = client.find("/swarm-agent/v1/level")
+    return int(found["Cluster"]) if found else 0
 
 
 def managed_volumes(client: Client) -> list[Json]:
@@ -65,12 +54,8 @@ def is_leaving(volume: Json) -> bool:
 
 def summary(client: Client, volume: Json) -> Json:
     """A volume in the format that modules return."""
-    try:
-        health = client.get(f"{PATH}/{volume['Name']}/backups")["Health"]
-    except ApiError as error:
-        if error.status != 404:  # removed meanwhile
-            raise
-        health = {"State": "none"}
+    backups = client.find(path_of(volume["Name"], "backups"))  # it may have been removed meanwhile
+    health = backups["Health"] if backups else {"State": "none"}
     move, last = volume.get("Move"), health.get("Last") or {}
     proof, offsite = volume.get("Proof") or {}, volume.get("Offsite") or {}
     return {

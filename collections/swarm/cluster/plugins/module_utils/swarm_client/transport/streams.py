@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
+from ..api.answers import Json
 from ..api.client import UnixConnection
 from ..api.errors import ClientError, parse_refusal
-from ..deploy.desired import Json
 from .connection import TIMEOUT
 
 PIECE = 64 * 1024

@@ -6,10 +6,11 @@ deployment, and together they often show how two commits are related. If they do
 
 from __future__ import annotations
 
+from ...api.answers import Json
 from ...resources import repositories
 from ...resources.repositories import commit_of, is_partial
 from ..changes import Plan
-from ..desired import Desired, Json, Options
+from ..desired import Desired, Options
 from ..state import State
 
 ALLOW_OLDER = "--allow-older (allow_older in Ansible)"

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import os
 
+from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import is_of_the_system
 from ..changes import Plan
 from ..data.storage import named_host
-from ..desired import RUN_OF, Desired, Json, Options
+from ..desired import RUN_OF, Desired, Options
 from ..state import State, mounts_in
 
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 
+from ...api.answers import Json
 from ...resources import repositories, volumes
 from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
 from ..changes import Plan
-from ..desired import Desired, Json, Options
+from ..desired import Desired, Options
 from ..state import State, mounts_in
 
 _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")

@@ -9,11 +9,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from ...api.answers import Json
 from ...resources import blobs
 from ...resources.patch import labels_of, read
 from ...resources.stack_variables import Variables
 from ..changes import CreateBlob, DeclareService, Plan
-from ..desired import ALLOW_EMPTY, BRACES, VALUE_EDGE, Blank, Desired, Json, Options
+from ..desired import ALLOW_EMPTY, BRACES, VALUE_EDGE, Blank, Desired, Options
 from ..state import State, mounts_in
 
 HIDDEN, HIDDEN_NEW = "(hidden)", "(hidden, new)"

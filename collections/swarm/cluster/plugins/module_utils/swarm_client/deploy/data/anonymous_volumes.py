@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...resources.patch import labels_of
-from ..desired import Json
 from .kept_folders import SCRATCH, cleaned
 from .writes import mounts_of
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.polling import poll
@@ -11,7 +12,6 @@ from ...resources import volumes
 from ...resources.backup_jobs import Jobs, Started
 from ...resources.history import Recorder
 from ..changes import BackUp
-from ..desired import Json
 
 POLL = 0.3  # seconds
 

@@ -10,9 +10,10 @@ import graphlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ..changes import BackUp, DeclareService, Plan
-from ..desired import Desired, Json
+from ..desired import Desired
 from ..state import SLOT, State, mounts_in
 from .kept_folders import FOLDER
 from .project_folders import labels_on

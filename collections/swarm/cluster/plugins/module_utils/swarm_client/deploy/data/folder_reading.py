@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Kind
 from ...resources.patch import labels_of
 from ...resources.volumes import managed_volumes
-from ..desired import Desired, Json, ProjectFolder
+from ..desired import Desired, ProjectFolder
 from ..image.images import for_each
 from ..state import NO_FILES, Donor, State, VolumeFiles, of_stack
 from . import merges, writes

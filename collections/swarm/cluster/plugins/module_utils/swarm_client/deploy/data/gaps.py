@@ -5,9 +5,10 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import Plan
-from ..desired import ALLOW_EMPTY, Desired, Gap, Json, Options
+from ..desired import ALLOW_EMPTY, Desired, Gap, Options
 from ..state import FILES, NO_FILES, SLOT, State, mounts_in
 from .project_folders import CONTENT, PATH, labels_on, version_of
 

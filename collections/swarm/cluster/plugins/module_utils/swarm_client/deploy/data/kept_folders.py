@@ -12,10 +12,10 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.stack import NAMESPACE
 from ...resources.volumes import LABEL, MANAGED
-from ..desired import Json
 from ..state import LEVEL
 
 FOLDER = "swarm.volumes.folder"

@@ -14,8 +14,9 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import PurePosixPath
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
+from ...api.answers import Json
 from ..changes import Plan
-from ..desired import Desired, Json, Options, ProjectFolder
+from ..desired import Desired, Options, ProjectFolder
 from ..state import FILES, NO_FILES, Donor, State, VolumeFiles, mounts_in, repository_of
 from .kept_folders import FOLDER, cleaned
 from .project_folders import (

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import DeclareService, Plan, Remove
-from ..desired import Desired, Json
+from ..desired import Desired
 from ..state import SLOT, State, mounts_in
 from .writes import running
 

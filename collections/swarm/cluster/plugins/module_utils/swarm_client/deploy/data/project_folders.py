@@ -13,9 +13,10 @@ import re
 import shlex
 from collections.abc import Collection, Iterator
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import Plan
-from ..desired import Desired, Json, ProjectFolder
+from ..desired import Desired, ProjectFolder
 from ..state import FILES, LEVEL, NO_FILES, State, mounts_in
 
 MERGED, DATA, CONTENT = "merged", "data", "content"

@@ -10,9 +10,10 @@ import re
 from collections.abc import Container
 from dataclasses import dataclass, field, replace
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.volumes import LABEL, LOCAL, MANAGED, SHARED
-from ..desired import Json, Step
+from ..desired import Step
 from ..state import SLOT
 from .kept_folders import Folders
 from .project_folders import is_data

@@ -6,9 +6,9 @@ import posixpath
 import shlex
 from collections.abc import Iterator, Mapping
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import DeclareService, Plan, Remove
-from ..desired import Json
 from ..state import State, mounts_in
 from .kept_folders import FOLDER, SCRATCH, cleaned
 from .project_folders import CONTENT, MERGED, labels_on

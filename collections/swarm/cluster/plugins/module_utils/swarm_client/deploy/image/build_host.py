@@ -8,14 +8,13 @@ import socket
 import socketserver
 import tempfile
 import threading
-import time
 from collections.abc import Iterator
 from urllib.parse import quote
 
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, parse_refusal
+from ...resources import image_copies
 
-PUSH = "/swarm-agent/v1/images/push"
 POLL = 0.2  # seconds
 CHUNK = 1 << 16  # bytes
 
@@ -81,10 +80,5 @@ def socket_of_host(client: Client, manager: str, host: str) -> Iterator[str]:
 def copy_to_manager(client: Client, host: str, reference: str, timeout: float) -> None:
     """A task looks for its image on the managers, then in the registry, and only then on the workers. So this only
     saves time, and may fail."""
-    deadline = time.monotonic() + timeout
     with contextlib.suppress(ClientError):
-        request = {"Reference": reference, "Source": host, "Nodes": [client.get("/info")["Swarm"]["NodeID"]]}
-        outcome = client.post(PUSH, {**request, "Start": True})["Outcome"]
-        while not all(outcome.values()) and time.monotonic() < deadline:
-            time.sleep(POLL)
-            outcome = client.post(PUSH, request)["Outcome"]
+        list(image_copies.push(client, reference, host, [client.get("/info")["Swarm"]["NodeID"]], timeout))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import re
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...resources.patch import labels_of, read
-from ..desired import Json
 from .images import Builder, BuildFailed
 
 MEMORY_LABEL, UNLIMITED = "swarm.build.memory", "unlimited"

@@ -17,12 +17,13 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Unreachable
 from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...resources.service_values import image_name
-from ..desired import LOCAL, Desired, Json, Options, Recipe
+from ..desired import LOCAL, Desired, Options, Recipe
 from ..state import folder_images, repository_of
 from .build_host import copy_to_manager
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ...api.answers import Json
 from ...resources.constraints import meets
 from ...resources.patch import read
 from ...resources.service import IMAGE, PLATFORMS, platforms_of
 from ...resources.service_values import image_name
 from ...resources.service_values import platforms as from_names
 from ..changes import DeclareService, Plan
-from ..desired import Desired, Json, Options, Recipe
+from ..desired import Desired, Options, Recipe
 from ..state import State, mounts_in
 
 CONSTRAINTS = "TaskTemplate.Placement.Constraints"

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
-from ..desired import Json
+from ...resources import image_copies
 from ..state import LEVEL, State
-
-PATH = "/swarm-agent/v1/images/copies"
-POLL = 0.2  # seconds
 
 
 def await_spares(client: Client, state: State, timeout: float, built: Collection[str] = ()) -> list[str]:
@@ -22,16 +19,14 @@ def await_spares(client: Client, state: State, timeout: float, built: Collection
 
     def is_busy(image: Json) -> bool:
         is_ours = image["Reference"].partition("@")[2] in built
-        return image["State"] in ("checking", "copying") or (image["State"] == "unseen" and is_ours)
+        return image_copies.is_under_way(image) or (image["State"] == "unseen" and is_ours)
 
-    deadline = time.monotonic() + timeout
-    while busy := list(filter(is_busy, images := client.get(PATH, stack=state.stack))):
-        if time.monotonic() >= deadline:
-            raise ClientError(
-                f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_names(busy)} "
-                f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster goes on; see `swarm image copies`."
-            )
-        time.sleep(POLL)
+    images = image_copies.await_copies(client, timeout, is_busy, stack=state.stack)
+    if busy := list(filter(is_busy, images)):
+        raise ClientError(
+            f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_names(busy)} "
+            f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster goes on; see `swarm image copies`."
+        )
     unexposed = [image for image in images if image["State"] != "exposed"]
     if unexposed != images and len(client.get("/nodes")) == 1:  # a single server has the only copy of everything
         return warnings_of(unexposed)

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.service_values import mode_of
 from ..changes import Plan
 from ..data.storage import former_host, named_host
-from ..desired import Desired, Json
+from ..desired import Desired
 from ..image import platforms
 from ..state import State, mounts_in
 

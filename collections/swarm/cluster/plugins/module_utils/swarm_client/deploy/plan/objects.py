@@ -6,12 +6,13 @@ import base64
 import re
 from collections.abc import Iterable, Iterator
 
+from ...api.answers import Json
 from ...resources import blobs, networks
 from ...resources.patch import labels_of, read
 from ...resources.stack import KINDS, NAMESPACE
 from ..changes import CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
 from ..data.project_folders import is_data
-from ..desired import ALLOW_EMPTY, EMPTY, Desired, Json, Options
+from ..desired import ALLOW_EMPTY, EMPTY, Desired, Options
 from ..state import State, mounts_in
 
 Names = dict[str, dict[str, str]]

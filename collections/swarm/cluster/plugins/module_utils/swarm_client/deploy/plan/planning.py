@@ -5,6 +5,7 @@ from __future__ import annotations
 import graphlib
 import itertools
 
+from ...api.answers import Json
 from ...resources import volumes
 from ...resources.patch import labels_of, read
 from ...resources.service import IMAGE
@@ -17,7 +18,7 @@ from ..changes import BuildImage, DeclareService, Plan, Remove
 from ..checks import ownership
 from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
 from ..data.kept_folders import Folders
-from ..desired import ALLOW_EMPTY, Desired, Json, Options
+from ..desired import ALLOW_EMPTY, Desired, Options
 from ..state import LEVEL, Image, State, mounts_in
 from ..traffic import guards, public_ports, route_moves
 from . import hosts

@@ -6,9 +6,10 @@ each one whose first data has been replaced.
 
 from __future__ import annotations
 
+from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from .. import progress
-from ..desired import Desired, Json
+from ..desired import Desired
 from ..state import State, mounts_in
 
 DATA_LABEL = "swarm.deploy.data"

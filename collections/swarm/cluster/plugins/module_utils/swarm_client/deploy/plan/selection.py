@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from ...api.answers import Json
 from ...api.errors import ClientError
 from ...resources import blobs, volumes
 from ...resources.patch import labels_of, read
@@ -16,7 +17,7 @@ from ...resources.stack_successors import PRUNE, same_data
 from ..changes import Plan
 from ..data.backup_plans import named_before
 from ..data.project_folders import PATH
-from ..desired import Desired, Json, Step
+from ..desired import Desired, Step
 from ..state import FILES, State, mounts_in
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ...api.answers import Json
 from ...resources import patch, volumes
 from ...resources.patch import labels_of, read, write
 from ...resources.registry_logins import LOGIN_LABEL
@@ -10,7 +11,7 @@ from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
 from .. import progress
 from ..changes import DeclareService, Repeat
-from ..desired import COMPOSE_LABEL, Desired, Json
+from ..desired import COMPOSE_LABEL, Desired
 from ..state import BUILDS, LEVEL, Image, State
 from . import reruns
 from .objects import Names

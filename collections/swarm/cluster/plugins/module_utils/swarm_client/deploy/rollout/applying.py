@@ -6,14 +6,15 @@ import contextlib
 import copy
 from collections.abc import Callable
 
+from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
+from ...api.reading import ATTEMPTS, Access
 from ...resources import blobs, networks, volumes
-from ...resources.declare import ATTEMPTS, Access
 from ...resources.patch import read
 from ...resources.service import Services
 from ..changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
 from ..data.backing_up import BackupMaker
-from ..desired import Json, Options
+from ..desired import Options
 from ..progress import ENDED
 from .lock import Lock
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
 from ...resources.patch import read
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
 from ..changes import BackUp, DeclareService, Plan, Remove
 from ..data.writes import running
-from ..desired import Desired, Json, Options
+from ..desired import Desired, Options
 from ..image.images import images_in, is_on_a_host, pull_image
 from ..image.platforms import mismatch, suited
 from ..progress import READY, WAITING, Status

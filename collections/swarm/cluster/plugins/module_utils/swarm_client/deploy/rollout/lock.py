@@ -15,10 +15,10 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...resources.patch import labels_of
-from ..desired import Json
 
 EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
 HOLDER = "swarm.deploy.holder"

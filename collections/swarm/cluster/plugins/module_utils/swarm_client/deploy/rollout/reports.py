@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import struct
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...resources.patch import read
-from ..desired import Json
 from ..traffic.public_ports import limited_to
 
 LOG_LINES = 20

@@ -5,13 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...resources.patch import read
 from .. import progress
 from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove
 from ..checks.variables import masked
-from ..desired import STARTED, Json, Options
+from ..desired import STARTED, Options
 from ..progress import FAILED, READY, UP, WAITING, Status, Watch
 from ..state import State, of_stack
 from .applying import Applier

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from ...api.answers import Json
 from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL, split_label
 from ...resources.stack_successors import is_in_the_way
 from ..changes import DeclareService, Plan, Remove
-from ..desired import Json
 from ..state import State
 
 LEVEL = 5

@@ -10,9 +10,10 @@ import ipaddress
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
+from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ..changes import Plan
-from ..desired import Desired, Json
+from ..desired import Desired
 from ..state import State
 
 DATABASES = {

@@ -12,11 +12,11 @@ import itertools
 from dataclasses import replace
 from typing import NamedTuple
 
+from ...api.answers import Json
 from ...resources.patch import labels_of
 from ...resources.routes import claims_of
 from ...resources.stack_successors import hands_over, is_in_the_way
 from ..changes import DeclareService, Plan, Remove
-from ..desired import Json
 from ..state import State
 from .guards import guards_at, present_spec, table_of
 

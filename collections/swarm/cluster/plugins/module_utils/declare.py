@@ -1,3 +1,6 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
 """Base for declarative modules: read, plan, apply and read again, with check mode and retries on conflict.
 
 A module subclasses `Declaration`, implements one method per state, and records each change before making it.
@@ -7,44 +10,14 @@ have created. Reads then return an empty value instead of failing.
 
 from __future__ import annotations
 
-from ..api.client import Client
-from ..api.errors import ApiError, ClientError, Unreachable
-from ..api.polling import TimedOut, until
-from ..rules.label_rules import IGNORED
-from ..rules.label_table import TABLE
-
-ATTEMPTS = 10
-
-
-class Access:
-    """Reads a cluster and waits for it. With `check`, the cluster need not exist yet."""
-
-    def __init__(self, client, check, wait_timeout):
-        self.client = client
-        self.check = check
-        self.wait_timeout = wait_timeout
-
-    def ask(self, path, nothing=None, **query):
-        """Send a GET request. In check mode, return `nothing` if there is no agent or no cluster yet."""
-        try:
-            return self.client.get(path, **query)
-        except (Unreachable, ApiError) as error:
-            if self.check and error.no_cluster:
-                return nothing
-            raise
-
-    def named(self, path, name):
-        """Return the object with exactly this name from the list at `path`, or None."""
-        found = self.ask(path, [], filters={"name": {name: True}})
-        return next((item for item in found if (item.get("Spec") or item).get("Name") == name), None)
-
-    def wait_until(self, ask, subject):
-        """Poll until `ask` returns (True, observation). On timeout, the error includes the last observation."""
-        try:
-            return until(ask, self.wait_timeout)
-        except TimedOut as error:
-            last = error.last if isinstance(error.last, str) else "; ".join(map(str, error.last)) or "nothing"
-            raise ClientError(f"{subject} after {self.wait_timeout} s; last seen: {last}") from None
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
+    ApiError,
+    ClientError,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import ATTEMPTS, Access
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import IGNORED
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_table import TABLE
 
 
 class Declaration(Access):

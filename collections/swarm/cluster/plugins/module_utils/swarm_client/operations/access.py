@@ -1,0 +1,70 @@
+"""Adds and removes access keys, and asks the managers whether keys can log in. All functions raise ClientError."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from ..api.answers import Json, parse
+from ..api.client import Client, join_path
+
+KEYS = "/swarm-agent/v1/access-keys"
+
+
+@dataclass(frozen=True)
+class KeyChange:
+    """The key before and after, as the API has it."""
+
+    key: Json
+    before: Json | None = None
+    changes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Login:
+    """How access keys log in on one manager."""
+
+    hostname: str
+    node: str = ""
+    address: str = ""
+    port: int = 22
+    host_keys: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
+    json: Json = field(default_factory=dict)
+
+    @property
+    def findings(self) -> list[str]:
+        return [
+            *(f"keys cannot log in: {it}" for it in self.problems),
+            *(f"not checked: {it}" for it in self.unchecked),
+        ]
+
+
+def put_key(
+    client: Client,
+    name: str,
+    public_key: str,
+    *,
+    role: str,
+    stacks: Sequence[str],
+    allow: Sequence[str],
+    expires_at: str,
+    replaces: bool,
+    dry_run: bool = False,
+) -> KeyChange:
+    """Add a key. With `replaces`, it may take the place of another key or grant of this name."""
+    grant = {"Role": role, "Stacks": stacks, "Allow": allow}
+    body = {"Name": name, "PublicKey": public_key, "Grant": grant, "ExpiresAt": expires_at}
+    return parse(KeyChange, client.call("POST", KEYS, {"replace": replaces, "dry-run": dry_run}, body))
+
+
+def remove_key(client: Client, name: str) -> None:
+    """Remove a key, and end its connections."""
+    client.delete(join_path(KEYS, name))
+
+
+def check_logins(client: Client) -> list[Login]:
+    """Let each manager check its sshd."""
+    return [parse(Login, found) for found in client.get("/swarm-agent/v1/access-logins")]

@@ -1,0 +1,46 @@
+"""Sends an image to hosts, and waits for the spare copies that the cluster keeps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from ..api.answers import Json
+from ..api.client import Client
+from ..api.errors import ClientError
+from ..api.polling import poll
+
+PATH = "/swarm-agent/v1/images"
+DONE = "done"
+
+
+def push(
+    client: Client, reference: str, source: str, nodes: Sequence[str], timeout: float
+) -> Iterator[tuple[str, str]]:
+    """Yield each hostname with DONE or its error, as the hosts finish. Raises ClientError."""
+    request, ended = {"Reference": reference, "Source": source, "Nodes": list(nodes), "Start": True}, set[str]()
+    for _waited in poll(timeout):
+        results = client.post(f"{PATH}/push", request)["Outcome"]
+        request["Start"] = False
+        for host, result in sorted(results.items()):
+            if result and host not in ended:
+                ended.add(host)
+                yield host, result
+        if not (waiting := sorted(results.keys() - ended)):
+            return
+    raise ClientError(f"{reference} is not on all hosts after {timeout:g} s; waiting for {', '.join(waiting)}")
+
+
+def is_under_way(image: Json) -> bool:
+    """Return whether the cluster still checks or copies an image."""
+    return image["State"] in ("checking", "copying")
+
+
+def await_copies(
+    client: Client, timeout: float, is_busy: Callable[[Json], bool] = is_under_way, **query: str
+) -> list[Json]:
+    """Return the needed images that no registry has, as soon as none is busy or the time is over."""
+    for _waited in poll(timeout):
+        images = list(client.get(f"{PATH}/copies", **query))
+        if not any(map(is_busy, images)):
+            break
+    return images

@@ -191,7 +191,6 @@ reference: $(VENV)/.made ## regenerate the references of commands, modules, vari
 	$(BIN)/python docs/variables.py
 	$(BIN)/python docs/limits.py
 	$(BIN)/python docs/labels.py
-	$(BIN)/python docs/label_copies.py
 	$(BIN)/python docs/compose_keys.py
 	$(BIN)/python docs/commands.py
 

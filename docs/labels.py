@@ -1,6 +1,6 @@
 """Writes docs/reference/labels.md. `--check` only compares.
 
-Each label's place and level come from the agent's table, and its meaning from a guide's table or from `OTHERS`. A
+Each label's place and level come from the label table, and its meaning from a guide's table or from `OTHERS`. A
 guide's table begins with "Label of a service" or "Label of the cluster", and optionally the prefix that its rows omit.
 """
 
@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from swarm_agent.model.label import label_table
-from swarm_agent.model.label.label_rules import Label
 from swarm_agent.model.limits import ALL
+from swarm_client.rules import label_table
+from swarm_client.rules.label_rules import Label
 
 DOCS = Path(__file__).resolve().parent
 PAGE = DOCS / "reference" / "labels.md"
@@ -175,7 +175,7 @@ def described(owner: str) -> list[Row]:
     rows += [row for row in OTHERS[owner] if in_guides.isdisjoint(row.labels.split())]
     names = {name for row in rows for name in row.labels.split()}
     if differing := names ^ labels_in(owner).keys():
-        raise ValueError(f"model/label/label_table.py and the guides disagree about {', '.join(sorted(differing))}")
+        raise ValueError(f"rules/label_table.py and the guides disagree about {', '.join(sorted(differing))}")
     return sorted(rows)
 
 

@@ -82,7 +82,7 @@ ROWS = (
     ("roles/agent/* P/modules/swarm_agent.py U/agent* U/router_*", "site repairs router_and_volumes"),
     ("*/access_keys.py */access_login* U/access_user.py A/node/authorized_keys.py A/node/ssh_login.py", "access_keys"),
     ("S/cluster/access.py L/*/identity.py L/*/tunnel.py", "access_keys"),
-    ("A/access/* A/api/keyed/* A/api/calls.py A/model/specs.py A/model/label/label_table.py", "isolation"),
+    ("A/access/* A/api/keyed/* A/api/calls.py A/model/specs.py L/rules/label_table.py", "isolation"),
     ("*reboot* *absence* A/manager/orchestrator/evacuation.py", "reboot"),
     (
         "*quorum* A/node/dismissal.py L/*/silence.py S/hosts/recover* playbooks/recover.yml L/operations/recovery*",

@@ -10,9 +10,9 @@ import msgspec
 
 from swarm_agent.model import specs
 from swarm_agent.model.base import api_name
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.volume.project_folders import CONTENT
+from swarm_client.rules.label_rules import Place
 
 from . import host, labels, references
 from .host import Found

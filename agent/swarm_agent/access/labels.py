@@ -7,14 +7,14 @@ from collections.abc import Mapping
 from functools import partial
 
 from swarm_agent.model.backup import backup_labels as backups
-from swarm_agent.model.label.label_rules import Place
-from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.objects import Secret
 from swarm_agent.model.routing import routes
 from swarm_agent.model.service import extensions, runs
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Mount, VolumeOptions
 from swarm_agent.model.volume import kept_folders, merged_folders, project_folders
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
 
 from . import host, references
 from .host import Found

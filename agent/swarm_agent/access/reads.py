@@ -14,8 +14,6 @@ from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.backup.proofs import ProofState
 from swarm_agent.model.image.image_copies import ImageRecord, key_of
 from swarm_agent.model.kinds import KINDS, Kind
-from swarm_agent.model.label.label_rules import Place
-from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.notification import notify_settings
 from swarm_agent.model.notification.notifications import AlertReceiver
 from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
@@ -32,6 +30,8 @@ from swarm_agent.model.volume.volumes import HostVolumes, Volume
 from swarm_agent.store.tables import T
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
 
 from . import values
 from .fields import privileges

@@ -13,14 +13,14 @@ from msgspec.structs import replace
 
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backups import BackupPlan, BackupState
-from swarm_agent.model.label.label_rules import Place
-from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.objects import Config, Network, Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ContainerSpec, Driver, HealthConfig, Mount, ServiceSpec, TaskSpec, VolumeOptions
 from swarm_agent.model.stack.deployments import KeptService, Retired
 from swarm_agent.model.stack.variables import Variable
 from swarm_agent.model.volume.volumes import Volume
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
 
 from .labels import IMAGE
 

@@ -8,10 +8,10 @@ from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.control import labels
 from swarm_agent.model.base import Object, decode
 from swarm_agent.model.errors import BadRequest, Conflict
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.volumes.engine_volumes import EngineVolumes
+from swarm_client.rules.label_rules import Place
 
 from .context import LocalContext
 from .message import Response, json_response

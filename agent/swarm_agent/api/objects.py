@@ -25,7 +25,6 @@ from swarm_agent.manager.volumes.unmanaged import on_declaration
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.network import overlaps
 from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Stored, Task
 from swarm_agent.model.requests import NetworkCreateRequest
@@ -35,6 +34,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.notifications import sending
 from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Reader, View
+from swarm_client.rules.label_rules import Place
 
 from .context import Context, Handler
 from .filters import PRUNE_FILTERS, Filters, check_words, has_labels, has_prefix, is_in, parse_filters

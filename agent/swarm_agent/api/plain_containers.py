@@ -19,10 +19,10 @@ from swarm_agent.management.management_client import RemoteError
 from swarm_agent.manager.control import labels
 from swarm_agent.model.base import read_json
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.network.addresses import is_ipv4
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 from swarm_agent.worker.socket_mounts import redirected, wants_agent
+from swarm_client.rules.label_rules import Place
 
 from .context import LocalContext
 from .engine_queries import overlay_of

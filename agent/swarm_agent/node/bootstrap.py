@@ -25,7 +25,6 @@ from swarm_agent.model import limits
 from swarm_agent.model.base import public
 from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.network.encryption import wants_encryption
@@ -41,9 +40,9 @@ from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE
 
-DEFAULT_POOL = "10.0.0.0/8"
-DEFAULT_SUBNET_SIZE = 24
 AVAILABILITIES = ("active", "pause", "drain")
 
 
@@ -80,7 +79,7 @@ class FirstObjects(NamedTuple):
 def check_pools(pools: list[str], subnet_size: int) -> tuple[list[str], int]:
     """The address pools and subnet size to use. Without pools, both are Swarm's defaults. Raises BadRequest."""
     if not pools:
-        return [DEFAULT_POOL], DEFAULT_SUBNET_SIZE
+        return list(DEFAULT_POOL), DEFAULT_SUBNET_SIZE
     size = subnet_size or DEFAULT_SUBNET_SIZE
     if size > 29:
         raise BadRequest(f"subnet size is out of range: {size}")

@@ -14,9 +14,9 @@ from swarm_agent.access.writes import WRITABLE
 from swarm_agent.model import specs
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.kinds import KINDS
-from swarm_agent.model.label.label_rules import Place
-from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.objects import Service
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
 from tests.unit.access.world import World, spec
 
 NO_KEY_WRITES = (Place.CONTAINER, Place.IMAGE, Place.NODE, Place.CLUSTER, Place.HOST)

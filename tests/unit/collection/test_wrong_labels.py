@@ -4,8 +4,8 @@ from unittest.mock import patch
 
 import pytest
 
-from swarm_agent.model.label.label_table import TABLE
 from swarm_client.rules import label_table
+from swarm_client.rules.label_table import TABLE
 from tests.unit.collection.test_history import shop  # noqa: F401
 
 NEAR_MISS = {"swarm.https.allow": "192.0.2.0/24"}

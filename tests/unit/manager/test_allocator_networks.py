@@ -11,9 +11,9 @@ from swarm_agent.manager.allocator.networks import VXLAN_OPTION, complete_ipam, 
 from swarm_agent.manager.allocator.pools import AddressPool, NumberPool, to_text
 from swarm_agent.manager.allocator.subnets import SubnetPool
 from swarm_agent.model.objects import Cluster, Endpoint, Network, Node, NodeStatus
-from swarm_agent.model.report.host_use import span
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
+from swarm_client.rules.subnets import span
 from tests.unit.manager.allocator_world import INGRESS, World, network, replace, service, task
 
 # --- pools -----------------------------------------------------------------------------------------------------------

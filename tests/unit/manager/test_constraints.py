@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from swarm_agent.model.objects import EngineDescription, Node, NodeDescription, NodeStatus
-from swarm_agent.model.service.constraints import ConstraintError, matches, node_satisfies, parse, parsed
+from swarm_agent.model.service.constraints import matches, node_satisfies
 from swarm_agent.model.specs import NodeSpec, Platform
+from swarm_client.rules.constraints import ConstraintError, parse, parsed
 
 NODE = Node(
     id="n1",

@@ -2,29 +2,39 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 
+from swarm_agent.model import limits
 from swarm_agent.model.backup import backup_labels
-from swarm_agent.model.label.label_rules import Place
-from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.levels import CURRENT
-from swarm_agent.model.routing import routes
+from swarm_agent.model.notification import notify_settings
+from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.service import extensions
-from swarm_client.rules import label_table as copy
+from swarm_client.rules.label_rules import Place
+from swarm_client.rules.label_table import TABLE
 
-ROOT = Path(__file__).resolve().parents[3]
 FOR_USERS = [row for row in TABLE.rows if not row.is_internal]
 
 
-def test_the_collection_has_a_current_copy() -> None:
-    done = subprocess.run([sys.executable, str(ROOT / "docs" / "label_copies.py"), "--check"], check=False)
-    assert done.returncode == 0, "write it anew: make reference"
-    theirs, ours = ([row._replace(place=row.place.name) for row in table.rows] for table in (copy.TABLE, TABLE))
-    assert theirs == ours
+@pytest.mark.parametrize(
+    ("place", "prefix", "parsed"),
+    [
+        (Place.SERVICE, "swarm.backup.", [*backup_labels.FIELDS, *backup_labels.PROOF_FIELDS, backup_labels.BEFORE]),
+        (Place.SERVICE, "swarm.http.", routes.SERVICE_LABELS),
+        (Place.NODE, "swarm.http.", routes.NODE_LABELS),
+        (Place.CLUSTER, "swarm.http.", router_settings.CLUSTER_LABELS),
+        (Place.CLUSTER, "swarm.limits.", limits.ADJUSTABLE),
+        (Place.CLUSTER, "swarm.notify.", notify_settings.LABELS),
+    ],
+)
+def test_the_table_has_exactly_the_labels_of_each_parser(place, prefix, parsed):
+    listed = {row.name for row in TABLE.rows if row.place is place and row.name.startswith(prefix)}
+    assert {name for name in listed if "NAME" not in name} == set(parsed)
+
+
+def test_the_table_has_the_levels_of_the_routes_parser():
+    for name in routes.SERVICE_LABELS:
+        assert TABLE.find(name, Place.SERVICE).level == routes.level_of(name, ""), name
 
 
 def test_each_label_that_a_parser_reads_has_a_row() -> None:

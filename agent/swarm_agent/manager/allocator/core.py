@@ -40,12 +40,12 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
+from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE
 
 from .networks import Shortage, allocated, is_allocated, with_ipv6
 from .pools import to_int
 from .ports import PortTable, assign, complete, declared, is_ingress, published
 from .reservations import NodeNetworks, Reservations
-from .subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE
 
 PENDING = "pending task scheduling"
 

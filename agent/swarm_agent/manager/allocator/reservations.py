@@ -16,9 +16,9 @@ from typing import Any
 from swarm_agent.model.network.dualstack import dual_stack, ipv6_config
 from swarm_agent.model.network.overlaps import uses_of
 from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
-from swarm_agent.model.report.host_use import span
 from swarm_agent.model.routing.routes import is_router, routing
 from swarm_agent.model.specs import IPAMConfig
+from swarm_client.rules.subnets import span
 
 from .networks import held_vni, ipv4
 from .node_demand import ADDRESSED, UNPLACED, USING, NodeDemand

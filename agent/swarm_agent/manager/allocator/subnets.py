@@ -8,28 +8,14 @@ its routes, and cannot make the pool disregard the narrower routes of others.
 
 from __future__ import annotations
 
-import bisect
 import ipaddress
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from typing import Any
 
-from swarm_agent.model.report.host_use import HostUse, span
+from swarm_agent.model.report.host_use import HostUse
+from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, Span, find_free, span
 
-from .pools import Pool, to_text
-
-DEFAULT_POOL = ("10.0.0.0/8",)
-DEFAULT_SUBNET_SIZE = 24
-
-DEFAULT_START = "10.57.0.0"
-"""Where the search in the default pool starts; other pools start at their first address.
-
-A host often sees only a default route, so the networks around it are unknown. 10.48.0.0/12 is the largest part of the
-pool that no common default uses. Clouds and offices start at 10.0, OpenVPN at 10.8, Weave and k3s lie in 10.32.0.0/12,
-Podman and Kubernetes services in 10.64.0.0/10, and Google Cloud and Kubernetes pods in 10.128.0.0/9.
-"""
-
-Span = tuple[int, int]
-"""The first and the last address of a range."""
+from .pools import Pool
 
 
 class SubnetPool(Pool[Span]):
@@ -59,29 +45,7 @@ class SubnetPool(Pool[Span]):
     def peek(self) -> str | None:
         """Return the first free subnet without holding it, or None if the pools are exhausted."""
         routes = [route for _, route in sorted(self._routes.held, reverse=True)]
-
-        def without(count: int) -> str | None:
-            return self._first_free(sorted([*self.held, *routes[count:]]))
-
-        return without(0) or without(bisect.bisect_left(range(len(routes)), True, key=lambda at: bool(without(at))))
-
-    def _first_free(self, taken: Sequence[Span]) -> str | None:
-        for start, pool, prefix in self._searches():
-            size, candidate = 1 << (32 - prefix), start
-            for first, last in taken:
-                if first < candidate + size and last >= candidate:
-                    candidate = (last // size + 1) * size
-            if candidate <= int(pool.broadcast_address):
-                return f"{to_text(candidate)}/{prefix}"
-        return None
-
-    def _searches(self) -> Iterator[tuple[int, ipaddress.IPv4Network, int]]:
-        """(first candidate, pool, prefix length) of each search, in order."""
-        for pool in self._pools:
-            prefix = max(self._size, pool.prefixlen)
-            if str(pool) in DEFAULT_POOL:
-                yield span(f"{DEFAULT_START}/{prefix}")[0], pool, prefix
-            yield int(pool.network_address), pool, prefix
+        return find_free(self._pools, self._size, self.held, routes)
 
 
 def _width(route: Span) -> tuple[int, int]:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarm_agent.model import limits, specs
 from swarm_agent.model.base import Object
 from swarm_agent.model.errors import NO_SWARM, BadRequest, InvalidArgument, Unavailable
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.objects import Cluster, JoinTokens, Version
 from swarm_agent.model.service.extensions import REBALANCE
 from swarm_agent.model.specs import SwarmSpec
@@ -21,6 +20,7 @@ from swarm_agent.pki.locking import KEY_SIZE, format_unlock_key
 from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.label_rules import Place
 
 from . import encryption, labels, notifications, roots, site_certificates, volume_rules
 

@@ -11,14 +11,14 @@ from itertools import islice
 from typing import NamedTuple
 
 from swarm_agent.model.errors import InvalidArgument, concerning
-from swarm_agent.model.label.label_rules import IGNORED, Place, Verdict
-from swarm_agent.model.label.label_table import TABLE
 from swarm_agent.model.objects import Service
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.service.runs import RUN_OF
 from swarm_agent.model.specs import ContainerSpec, ServiceSpec
 from swarm_agent.model.stack.deployments import KeptService
 from swarm_agent.store.view import Reader
+from swarm_client.rules.label_rules import IGNORED, Place, Verdict
+from swarm_client.rules.label_table import TABLE
 
 from . import levels
 

@@ -8,7 +8,6 @@ import random
 from swarm_agent.manager.allocator.networks import VXLAN_OPTION, held_vni, read_vni
 from swarm_agent.manager.allocator.pools import LAST_VNI, MESH_VNI
 from swarm_agent.manager.allocator.ports import needs_ingress
-from swarm_agent.manager.allocator.subnets import DEFAULT_SUBNET_SIZE
 from swarm_agent.model import limits
 from swarm_agent.model.errors import (
     AlreadyExists,
@@ -28,6 +27,7 @@ from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.subnets import DEFAULT_SUBNET_SIZE
 
 from . import labels
 from .capacity import check_room

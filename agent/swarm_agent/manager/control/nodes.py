@@ -11,12 +11,12 @@ from swarm_agent.model import limits, times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.host import reboots
 from swarm_agent.model.image import build_labels
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.objects import Cluster, Node, Task, TaskStatus
 from swarm_agent.model.routing.routes import LEAVING
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.label_rules import Place
 
 from . import labels, routes
 from .cluster import CERT_EXPIRY

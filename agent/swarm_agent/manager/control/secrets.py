@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, InvalidArgument, NotFound, UnknownError
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.label.label_rules import Place
 from swarm_agent.model.objects import Config, Secret, Service, Version
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
 from swarm_agent.model.stack.deployments import KeptService, Retired
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.label_rules import Place
 
 from . import backup_plans, labels, notifications, routes, site_certificates
 from .capacity import check_room

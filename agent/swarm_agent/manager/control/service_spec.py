@@ -8,10 +8,11 @@ from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits
 from swarm_agent.model.base import MAX_INT64
 from swarm_agent.model.errors import InvalidArgument, UnknownError, concerning
-from swarm_agent.model.service import constraints, extensions
+from swarm_agent.model.service import extensions
 from swarm_agent.model.specs import ContainerSpec, EndpointSpec, HealthConfig, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.volume.merged_folders import FILES, files_of
 from swarm_agent.model.volume.project_folders import CONTENT
+from swarm_client.rules import constraints
 
 from .names import validate_name
 

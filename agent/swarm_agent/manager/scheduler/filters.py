@@ -22,6 +22,7 @@ from swarm_agent.model.network.encryption import can_encrypt, is_encrypted, must
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.service import constraints
 from swarm_agent.model.specs import Mount, Placement, Resources
+from swarm_client.rules.constraints import parsed
 from swarm_client.rules.words import counted, size_text
 
 from . import generic_resources
@@ -70,7 +71,7 @@ class Demand:
         container, log = task.spec.container_spec, task.spec.log_driver
         networks = [attachment.network for attachment in task.networks_attachments]
         expressions = tuple(placement.constraints)
-        self._constraints = constraints.parsed(expressions)
+        self._constraints = parsed(expressions)
         self._platforms = tuple(placement.platforms)
         self._volumes = frozenset(map(volume_plugin, container.mounts if container else ())) - {""}
         # The agent implements overlays itself, so the engine needs no plugin for them.

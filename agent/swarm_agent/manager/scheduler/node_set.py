@@ -17,10 +17,10 @@ from swarm_agent.manager.predicates import accepts_tasks, is_live, occupies_node
 from swarm_agent.model.host.checks import Effect, effect_on
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.objects import ZERO_TIME, Node, Task
-from swarm_agent.model.service.constraints import ENGINE_LABEL, NODE_LABEL
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Change
+from swarm_client.rules.constraints import ENGINE_LABEL, NODE_LABEL
 
 from . import generic_resources
 

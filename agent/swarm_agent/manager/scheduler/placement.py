@@ -17,8 +17,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from swarm_agent.model.service.constraints import ENGINE_LABEL, NODE_LABEL
 from swarm_agent.model.specs import PlacementPreference
+from swarm_client.rules.constraints import ENGINE_LABEL, NODE_LABEL
 
 from .filters import Demand
 from .node_set import NodeInfo, NodeSet

@@ -7,11 +7,11 @@ host loses the machines in that range, if there are any. network/kernel/host_use
 
 from __future__ import annotations
 
-import functools
 import ipaddress
 from collections.abc import Iterable
 
 from swarm_agent.model.base import Object
+from swarm_client.rules.subnets import WIDEST, span
 
 MEMBER = "member"  # the address at which other hosts reach this one; behind NAT, no link has it
 GATEWAY = "gateway"
@@ -26,11 +26,8 @@ KINDS = (*VITAL, NETWORK, ROUTE)
 MAX_USES = 128
 """Entries that the managers keep for one node. The least important ones are left out."""
 MAX_PLACE = 64  # characters
-WIDEST = 8
-"""The shortest prefix that says something about a range. VPNs replace the default route with two /1 routes."""
 
 _NOUNS = {MEMBER: "cluster address", RESOLVER: "DNS server", NETWORK: "Docker network"}
-_IPV6 = 1 << 128  # added to IPv6 addresses, so that both families fit on one line of numbers
 
 
 class HostUse(Object, frozen=True):
@@ -47,14 +44,6 @@ class HostUse(Object, frozen=True):
     def __str__(self) -> str:
         """For messages: "the route 10.0.0.0/16 (via 10.0.1.1 dev eth0)"."""
         return f"the {_NOUNS.get(self.kind, self.kind)} {self.subnet}" + (f" ({self.place})" if self.place else "")
-
-
-@functools.lru_cache(1 << 14)
-def span(subnet: str) -> tuple[int, int]:
-    """The first and the last address of a subnet or an address, as numbers. Raises ValueError."""
-    network = ipaddress.ip_network(subnet, strict=False)
-    offset = _IPV6 if network.version == 6 else 0
-    return int(network.network_address) + offset, int(network.broadcast_address) + offset
 
 
 def overlaps(subnet: str, uses: Iterable[HostUse]) -> list[HostUse]:

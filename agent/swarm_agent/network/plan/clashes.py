@@ -13,7 +13,8 @@ from contextlib import suppress
 
 from swarm_agent.model.network.addresses import ip_of
 from swarm_agent.model.network.dualstack import dual_stack
-from swarm_agent.model.report.host_use import GATEWAY, MEMBER, RESOLVER, HostUse, overlaps, span
+from swarm_agent.model.report.host_use import GATEWAY, MEMBER, RESOLVER, HostUse, overlaps
+from swarm_client.rules.subnets import span
 
 from .names import bridge_name
 from .state import EngineNetwork

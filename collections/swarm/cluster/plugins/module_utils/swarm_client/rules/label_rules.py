@@ -1,14 +1,11 @@
-# Written by docs/label_copies.py from the agent's model/label/label_rules.py. Change that, and run `make reference`.
 """Judges a label's name against a table of this project's labels (label_table.py). Pure.
 
-    a name of the table, in its place       fine
-    a name of the table, in another place   refused, because nothing would read it there
-    a near miss                             refused, with the right name
-    a guard's name in another group         refused, with the right name
-    an unknown name with a reserved prefix  refused
-    any other name below `swarm.`           a warning, because tools such as swarm-cronjob use that prefix too
-
-The collection has a copy of this file, which `make reference` writes. So it imports only the standard library.
+a name of the table, in its place       fine
+a name of the table, in another place   refused, because nothing would read it there
+a near miss                             refused, with the right name
+a guard's name in another group         refused, with the right name
+an unknown name with a reserved prefix  refused
+any other name below `swarm.`           a warning, because tools such as swarm-cronjob use that prefix too
 """
 
 from __future__ import annotations

@@ -1,139 +1,99 @@
-# Written by docs/label_copies.py from the agent's model/label/label_table.py. Change that, and run `make reference`.
-"""All labels of this project: where each belongs, and which feature level it needs."""
+"""All labels of this project: where each belongs, and which feature level it needs.
+
+The managers, the Compose reader and the reference follow this table. Each feature's own file in the agent parses the
+values, and tests/unit/model/test_label_table.py checks that those parsers and this table agree.
+"""
 
 from __future__ import annotations
 
-from .label_rules import Label, LabelTable, Place
+from .label_rules import ANY_NAME, Label, LabelTable, Place
+
+
+def _rows(place: Place, level: int, *names: str) -> list[Label]:
+    return [Label(name, place, level) for name in names]
+
+
+def _internal(place: Place, level: int, *names: str) -> list[Label]:
+    return [Label(name, place, level, is_internal=True) for name in names]
+
+
+def _name_route(option: Label) -> Label:
+    """Return the row of a route's option below the name of a further route."""
+    name = option.name.replace("swarm.http.", f"swarm.http.routes.{ANY_NAME}.")
+    return Label(name, Place.SERVICE, max(option.level, 4))
+
+
+_ROUTE_OPTIONS = (
+    *_rows(Place.SERVICE, 3, "swarm.http.host", "swarm.http.path", "swarm.http.port"),
+    Label("swarm.http.protocol", Place.SERVICE, 3, (("https", 4),)),
+    *_rows(Place.SERVICE, 4, "swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth"),
+    *_rows(Place.SERVICE, 4, "swarm.http.forward_auth_headers"),
+    *_rows(Place.SERVICE, 5, "swarm.http.forward_auth_sign_in", "swarm.http.pass_preflight"),
+    *_rows(Place.SERVICE, 4, "swarm.http.redirect", "swarm.http.redirect_from", "swarm.http.strip_path"),
+    *_rows(Place.SERVICE, 4, "swarm.http.hsts", f"swarm.http.header.{ANY_NAME}"),
+)
 
 _ROWS = (
-    Label("swarm.task.devices", Place.SERVICE, 1),
-    Label("swarm.task.privileged", Place.SERVICE, 1),
-    Label("swarm.task.shm_size", Place.SERVICE, 1),
-    Label("swarm.task.runtime", Place.SERVICE, 1),
-    Label("swarm.task.gpus", Place.SERVICE, 1),
-    Label("swarm.task.socket", Place.SERVICE, 1),
-    Label("swarm.update.place_within", Place.SERVICE, 1),
-    Label("swarm.rebalance", Place.SERVICE, 1),
-    Label("swarm.job.cron", Place.SERVICE, 1),
-    Label("swarm.job.missed", Place.SERVICE, 1),
-    Label("swarm.job.overlap", Place.SERVICE, 1),
-    Label("swarm.publish.addresses", Place.SERVICE, 1),
-    Label("swarm.publish.nodes", Place.SERVICE, 1),
-    Label("swarm.task.depends_on", Place.SERVICE, 3),
-    Label("swarm.task.compose", Place.SERVICE, 4),
-    Label("swarm.task.links", Place.SERVICE, 4),
-    Label("swarm.task.start_within", Place.SERVICE, 4),
-    Label("swarm.update.max_down", Place.SERVICE, 4),
-    Label("swarm.publish.ports", Place.SERVICE, 4),
-    Label("swarm.task.pid", Place.SERVICE, 5),
-    Label("swarm.task.ipc", Place.SERVICE, 5),
-    Label("swarm.http.host", Place.SERVICE, 3),
-    Label("swarm.http.routes.NAME.host", Place.SERVICE, 4),
-    Label("swarm.http.path", Place.SERVICE, 3),
-    Label("swarm.http.routes.NAME.path", Place.SERVICE, 4),
-    Label("swarm.http.port", Place.SERVICE, 3),
-    Label("swarm.http.routes.NAME.port", Place.SERVICE, 4),
-    Label("swarm.http.protocol", Place.SERVICE, 3, (("https", 4),)),
-    Label("swarm.http.routes.NAME.protocol", Place.SERVICE, 4),
-    Label("swarm.http.allow", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.allow", Place.SERVICE, 4),
-    Label("swarm.http.basic_auth", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.basic_auth", Place.SERVICE, 4),
-    Label("swarm.http.forward_auth", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.forward_auth", Place.SERVICE, 4),
-    Label("swarm.http.forward_auth_headers", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.forward_auth_headers", Place.SERVICE, 4),
-    Label("swarm.http.forward_auth_sign_in", Place.SERVICE, 5),
-    Label("swarm.http.routes.NAME.forward_auth_sign_in", Place.SERVICE, 5),
-    Label("swarm.http.pass_preflight", Place.SERVICE, 5),
-    Label("swarm.http.routes.NAME.pass_preflight", Place.SERVICE, 5),
-    Label("swarm.http.redirect", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.redirect", Place.SERVICE, 4),
-    Label("swarm.http.redirect_from", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.redirect_from", Place.SERVICE, 4),
-    Label("swarm.http.strip_path", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.strip_path", Place.SERVICE, 4),
-    Label("swarm.http.hsts", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.hsts", Place.SERVICE, 4),
-    Label("swarm.http.certificate", Place.SERVICE, 3),
-    Label("swarm.http.send_proxy", Place.SERVICE, 4),
-    Label("swarm.http.header.NAME", Place.SERVICE, 4),
-    Label("swarm.http.routes.NAME.header.NAME", Place.SERVICE, 4),
+    # Services.
+    *_rows(Place.SERVICE, 1, "swarm.task.devices", "swarm.task.privileged", "swarm.task.shm_size"),
+    *_rows(Place.SERVICE, 1, "swarm.task.runtime", "swarm.task.gpus", "swarm.task.socket"),
+    *_rows(Place.SERVICE, 1, "swarm.update.place_within", "swarm.rebalance", "swarm.job.cron", "swarm.job.missed"),
+    *_rows(Place.SERVICE, 1, "swarm.job.overlap"),
+    *_rows(Place.SERVICE, 1, "swarm.publish.addresses", "swarm.publish.nodes"),
+    *_rows(Place.SERVICE, 3, "swarm.task.depends_on"),
+    *_rows(Place.SERVICE, 4, "swarm.task.compose", "swarm.task.links", "swarm.task.start_within"),
+    *_rows(Place.SERVICE, 4, "swarm.update.max_down", "swarm.publish.ports"),
+    *_rows(Place.SERVICE, 5, "swarm.task.pid", "swarm.task.ipc"),
+    *_ROUTE_OPTIONS,
+    *map(_name_route, _ROUTE_OPTIONS),
+    *_rows(Place.SERVICE, 3, "swarm.http.certificate"),
+    *_rows(Place.SERVICE, 4, "swarm.http.send_proxy"),
     Label("swarm.backup.repository", Place.SERVICE, 3, (("cluster", 4),)),
-    Label("swarm.backup.password", Place.SERVICE, 3),
-    Label("swarm.backup.keys", Place.SERVICE, 3),
-    Label("swarm.backup.schedule", Place.SERVICE, 3),
-    Label("swarm.backup.keep", Place.SERVICE, 3),
-    Label("swarm.backup.command", Place.SERVICE, 3),
-    Label("swarm.backup.volumes", Place.SERVICE, 3),
-    Label("swarm.backup.max_pause", Place.SERVICE, 3),
-    Label("swarm.backup.before", Place.SERVICE, 5),
-    Label("swarm.backup.verify", Place.SERVICE, 5),
-    Label("swarm.backup.verify_command", Place.SERVICE, 5),
-    Label("swarm.backup.verify_within", Place.SERVICE, 5),
-    Label("swarm.backup.verify_start", Place.SERVICE, 5),
+    *_rows(Place.SERVICE, 3, "swarm.backup.password", "swarm.backup.keys", "swarm.backup.schedule"),
+    *_rows(Place.SERVICE, 3, "swarm.backup.keep", "swarm.backup.command"),
+    *_rows(Place.SERVICE, 3, "swarm.backup.volumes", "swarm.backup.max_pause"),
+    *_rows(Place.SERVICE, 5, "swarm.backup.before", "swarm.backup.verify", "swarm.backup.verify_command"),
+    *_rows(Place.SERVICE, 5, "swarm.backup.verify_within"),
+    *_rows(Place.SERVICE, 5, "swarm.backup.verify_start"),
     Label("swarm.volumes", Place.SERVICE, 3, (("local", 1),)),
-    Label("swarm.volumes.scratch", Place.SERVICE, 1),
-    Label("swarm.volumes.replicated", Place.SERVICE, 1),
-    Label("swarm.volumes.data", Place.SERVICE, 1),
-    Label("swarm.volumes.content", Place.SERVICE, 1),
-    Label("swarm.volumes.merged", Place.SERVICE, 1),
-    Label("swarm.volumes.send", Place.SERVICE, 1),
-    Label("swarm.task.socket", Place.TASK, 1),
-    Label("swarm.task.socket", Place.CONTAINER, 1),
-    Label("swarm.images", Place.CLUSTER, 1),
-    Label("swarm.rebalance", Place.CLUSTER, 1),
-    Label("swarm.volumes", Place.CLUSTER, 1),
-    Label("swarm.volumes.keep_old", Place.CLUSTER, 1),
-    Label("swarm.limits.tasks", Place.CLUSTER, 1),
-    Label("swarm.limits.services", Place.CLUSTER, 1),
-    Label("swarm.limits.networks", Place.CLUSTER, 1),
-    Label("swarm.limits.secrets", Place.CLUSTER, 1),
-    Label("swarm.limits.configs", Place.CLUSTER, 1),
-    Label("swarm.http.acme.directory", Place.CLUSTER, 3),
-    Label("swarm.http.acme.ca", Place.CLUSTER, 3),
-    Label("swarm.http.acme.contact", Place.CLUSTER, 3),
-    Label("swarm.http.acme.eab_id", Place.CLUSTER, 3),
-    Label("swarm.http.acme.eab_secret", Place.CLUSTER, 3),
-    Label("swarm.http.check_names", Place.CLUSTER, 3),
-    Label("swarm.http.local_ca", Place.CLUSTER, 3),
-    Label("swarm.http.trusted_proxies", Place.CLUSTER, 3),
-    Label("swarm.http.proxy_protocol", Place.CLUSTER, 3),
-    Label("swarm.http.access_log", Place.CLUSTER, 3),
-    Label("swarm.http.acme.dns_provider", Place.CLUSTER, 4),
-    Label("swarm.http.acme.dns_secret", Place.CLUSTER, 4),
-    Label("swarm.http.acme.dns_domains", Place.CLUSTER, 4),
-    Label("swarm.http.acme.dns_resolvers", Place.CLUSTER, 4),
-    Label("swarm.http.acme.dns_wait", Place.CLUSTER, 4),
-    Label("swarm.notify.secret", Place.CLUSTER, 4),
-    Label("swarm.notify.after", Place.CLUSTER, 4),
-    Label("swarm.notify.name", Place.CLUSTER, 4),
-    Label("swarm.encryption", Place.CLUSTER, 5),
-    Label("swarm.http.router", Place.NODE, 3),
-    Label("swarm.cluster.leaving", Place.NODE, 1),
-    Label("swarm.volumes", Place.NODE, 1),
-    Label("swarm.build.memory", Place.NODE, 1),
-    Label("swarm.cluster.registry_login", Place.SERVICE, 1, is_internal=True),
-    Label("swarm.deploy.data", Place.SERVICE, 1, is_internal=True),
-    Label("swarm.run.of", Place.SERVICE, 4, is_internal=True),
-    Label("swarm.run.stack", Place.SERVICE, 4, is_internal=True),
-    Label("swarm.run.detached", Place.SERVICE, 4, is_internal=True),
-    Label("swarm.volumes.folder", Place.MOUNT, 1, is_internal=True),
-    Label("swarm.volumes.path", Place.MOUNT, 1, is_internal=True),
-    Label("swarm.volumes.owner", Place.MOUNT, 1, is_internal=True),
-    Label("swarm.volumes.files", Place.MOUNT, 5, is_internal=True),
-    Label("swarm.volumes.files.order", Place.MOUNT, 5, is_internal=True),
-    Label("swarm.cluster.upgrade", Place.NODE, 1, is_internal=True),
-    Label("swarm.cluster.reboot", Place.NODE, 5, is_internal=True),
-    Label("swarm.cluster.restore", Place.CLUSTER, 1, is_internal=True),
-    Label("swarm.cluster.content", Place.SECRET, 1, is_internal=True),
-    Label("swarm.deploy.holder", Place.SECRET, 1, is_internal=True),
-    Label("swarm.agent.version", Place.HOST, 1, is_internal=True),
-    Label("swarm.agent.reboot", Place.HOST, 1, is_internal=True),
-    Label("swarm.volumes.holder", Place.HOST, 1, is_internal=True),
-    Label("swarm.content.image", Place.HOST, 1, is_internal=True),
-    Label("swarm.content.task", Place.HOST, 1, is_internal=True),
-    Label("swarm.proof.folder", Place.HOST, 5, is_internal=True),
+    *_rows(Place.SERVICE, 1, "swarm.volumes.scratch"),
+    *_rows(Place.SERVICE, 1, "swarm.volumes.replicated"),  # an older manager only keeps its warning
+    # Only the Compose reader acts on these. What it makes of them has its own level.
+    *_rows(Place.SERVICE, 1, "swarm.volumes.data", "swarm.volumes.content", "swarm.volumes.merged"),
+    *_rows(Place.SERVICE, 1, "swarm.volumes.send"),
+    # Containers.
+    *_rows(Place.TASK, 1, "swarm.task.socket"),
+    *_rows(Place.CONTAINER, 1, "swarm.task.socket"),
+    # The cluster.
+    *_rows(Place.CLUSTER, 1, "swarm.images", "swarm.rebalance", "swarm.volumes", "swarm.volumes.keep_old"),
+    *_rows(Place.CLUSTER, 1, "swarm.limits.tasks", "swarm.limits.services", "swarm.limits.networks"),
+    *_rows(Place.CLUSTER, 1, "swarm.limits.secrets", "swarm.limits.configs"),
+    *_rows(Place.CLUSTER, 3, "swarm.http.acme.directory", "swarm.http.acme.ca", "swarm.http.acme.contact"),
+    *_rows(Place.CLUSTER, 3, "swarm.http.acme.eab_id"),
+    *_rows(Place.CLUSTER, 3, "swarm.http.acme.eab_secret", "swarm.http.check_names", "swarm.http.local_ca"),
+    *_rows(Place.CLUSTER, 3, "swarm.http.trusted_proxies"),
+    *_rows(Place.CLUSTER, 3, "swarm.http.proxy_protocol", "swarm.http.access_log"),
+    *_rows(Place.CLUSTER, 4, "swarm.http.acme.dns_provider", "swarm.http.acme.dns_secret"),
+    *_rows(Place.CLUSTER, 4, "swarm.http.acme.dns_domains"),
+    *_rows(Place.CLUSTER, 4, "swarm.http.acme.dns_resolvers", "swarm.http.acme.dns_wait", "swarm.notify.secret"),
+    *_rows(Place.CLUSTER, 4, "swarm.notify.after", "swarm.notify.name"),
+    *_rows(Place.CLUSTER, 5, "swarm.encryption"),
+    # Nodes.
+    *_rows(Place.NODE, 3, "swarm.http.router"),
+    *_rows(Place.NODE, 1, "swarm.cluster.leaving", "swarm.volumes"),
+    *_rows(Place.NODE, 1, "swarm.build.memory"),  # deployments read it
+    # What the programs set.
+    *_internal(Place.SERVICE, 1, "swarm.cluster.registry_login", "swarm.deploy.data"),
+    *_internal(Place.SERVICE, 4, "swarm.run.of", "swarm.run.stack", "swarm.run.detached"),
+    *_internal(Place.MOUNT, 1, "swarm.volumes.folder", "swarm.volumes.path", "swarm.volumes.owner"),
+    *_internal(Place.MOUNT, 5, "swarm.volumes.files", "swarm.volumes.files.order"),
+    *_internal(Place.NODE, 1, "swarm.cluster.upgrade"),
+    *_internal(Place.NODE, 5, "swarm.cluster.reboot"),
+    *_internal(Place.CLUSTER, 1, "swarm.cluster.restore"),  # a state of any level may be restored
+    *_internal(Place.SECRET, 1, "swarm.cluster.content", "swarm.deploy.holder"),
+    *_internal(Place.HOST, 1, "swarm.agent.version", "swarm.agent.reboot", "swarm.volumes.holder"),
+    *_internal(Place.HOST, 1, "swarm.content.image", "swarm.content.task"),
+    *_internal(Place.HOST, 5, "swarm.proof.folder"),
 )
 
 TABLE = LabelTable(_ROWS)

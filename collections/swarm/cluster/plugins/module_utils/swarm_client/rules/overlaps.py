@@ -8,17 +8,17 @@ yet. Members of the cluster only get warnings, so that an overlap never blocks a
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
+
+from .subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, WIDEST, find_free, span
 
 Facts = Mapping[str, Any]
 Use = Mapping[str, str]  # kind, subnet and place
 Subnet = ipaddress.IPv4Network
 
-DEFAULT_POOL, DEFAULT_START, DEFAULT_SIZE = "10.0.0.0/8", "10.57.0.0", 24  # as in the agent's allocator
 INGRESS = "ingress"
 VITAL = ("gateway", "DNS server", "address")  # a host that loses one of these loses its own network
-WIDEST = 8  # shorter prefixes replace the default route
 NEW_POOL = "set swarm_cluster_address_pools to a range that no host, VPN or cloud network uses"
 
 
@@ -70,28 +70,12 @@ def report(hosts: Mapping[str, Facts], pools: Sequence[str], size: int) -> tuple
 def first_subnet(used: Sequence[Use], pools: Sequence[str], size: int) -> Subnet | None:
     """The subnet that a new cluster gives to its ingress network, if its first manager uses these addresses. It
     disregards the widest routes first if they leave no room."""
-    vital = [_parsed(use["subnet"]) for use in used if use["kind"] in VITAL]
+    vital = [span(use["subnet"]) for use in used if use["kind"] in VITAL]
     routes = sorted((_parsed(use["subnet"]) for use in used if use["kind"] not in VITAL), key=lambda one: one.prefixlen)
-    for count in range(len(routes) + 1):
-        taken = sorted([*vital, *routes[count:]])
-        for pool, start in _searches(pools, size):
-            step = start.num_addresses
-            number = int(start.network_address)
-            for other in taken:
-                if int(other.network_address) < number + step and int(other.broadcast_address) >= number:
-                    number = (int(other.broadcast_address) // step + 1) * step
-            if number <= int(pool.broadcast_address):
-                return Subnet((number, start.prefixlen))
-    return None
-
-
-def _searches(pools: Sequence[str], size: int) -> Iterator[tuple[Subnet, Subnet]]:
-    """Each pool with its first candidate. Invalid pools are left for the agent to report."""
-    wanted = size if pools and 0 < size <= 32 else DEFAULT_SIZE
-    for pool in map(_parsed, filter(_is_ipv4, pools or [DEFAULT_POOL])):
-        starts = [DEFAULT_START] if str(pool) == DEFAULT_POOL else []
-        for start in (*starts, pool.network_address):
-            yield pool, _parsed(f"{start}/{max(wanted, pool.prefixlen)}")
+    valid_pools = [_parsed(pool) for pool in pools or DEFAULT_POOL if _is_ipv4(pool)]  # the agent reports the others
+    size = size if pools and 0 < size <= 32 else DEFAULT_SUBNET_SIZE
+    found = find_free(valid_pools, size, vital, [span(str(route)) for route in routes])
+    return _parsed(found) if found else None
 
 
 def _cuts_off(name: str, hit: Sequence[Use], facts: Facts) -> bool:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the agent's archive: one tar.gz with the agent, swarmctl and their dependencies, for hosts without an index.
+"""Builds the agent's archive: one tar.gz with the agent, `swarmctl` and their packages, for hosts without an index.
 
 It holds the contents of a virtual environment's site-packages, including bytecode. Hosts only unpack it. With wheels,
 each host would have to run pip and compile thousands of files.

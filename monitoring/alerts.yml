@@ -18,7 +18,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Hosts that are down: {{ $value }}"
-          description: Their tasks run elsewhere. `docker node ls` lists the hosts. `swarm explain NODE` says why.
+          description: Their tasks run elsewhere. `swarm docker node ls` lists the hosts. `swarm explain NODE` says why.
 
       - alert: SwarmManagerUnreachable
         expr: swarm_raft_members_active < sum without (kind) (swarm_raft_members)
@@ -26,7 +26,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Reachable managers, including the leader: {{ $value }}"
-          description: The cluster needs more than half of its managers. `docker node ls` shows which one is unreachable.
+          description: The cluster needs more than half of its managers. `swarm docker node ls` shows which one is unreachable.
 
       - alert: SwarmHostNotConnected
         expr: swarm_session_connected == 0
@@ -58,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Tasks have been failing for 20 minutes
-          description: "`docker service ls` shows services with too few tasks. `swarm explain SERVICE` says why."
+          description: "`swarm docker service ls` shows services with too few tasks. `swarm explain SERVICE` says why."
 
       - alert: SwarmWritesSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(swarm_raft_transaction_latency_seconds_bucket[10m]))) > 0.5
@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.service }} fail"
-          description: They get a status from 500 to 599. See `docker service logs {{ $labels.service }}`.
+          description: They get a status from 500 to 599. See `swarm docker service logs {{ $labels.service }}`.
 
       - alert: SwarmRequestsSlow
         expr: histogram_quantile(0.95, sum by (service, le) (rate(swarm_http_response_seconds_bucket[5m]))) > 2

@@ -10,6 +10,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: preflight
       preflight_leaves_address: true
@@ -27,7 +28,7 @@
     - name: Check that a cluster exists
       ansible.builtin.assert:
         that: groups['add_members'] | default([]) | length > 0
-        fail_msg: No host of the inventory is in a cluster. Create one with site.yml.
+        fail_msg: No host of the inventory is in a cluster. Create one with {{ 'install' | swarm.cluster.remedy }}.
         quiet: true
       run_once: true
       any_errors_fatal: true
@@ -41,6 +42,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: engine
     - role: agent

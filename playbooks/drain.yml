@@ -11,13 +11,16 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   tasks:
     - name: Check that the host is in the cluster
       ansible.builtin.assert:
         that: target_node.id | length > 0
-        fail_msg: "{{ swarm_named_node }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
+        fail_msg: >-
+          {{ swarm_named_node }} is in the inventory, but not in the cluster. Add it with
+          {{ 'add_host' | swarm.cluster.remedy }}.
         quiet: true
 
     - name: Set the availability and wait

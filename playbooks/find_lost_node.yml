@@ -9,6 +9,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   roles:
     - role: swarm
@@ -40,8 +41,8 @@
         that: replace_lost | length > 0 or not replace_is_back or replace_resumes | default(false)
         fail_msg: >-
           {{ swarm_named_node }} runs and is in the cluster, so nothing was changed. To exchange it without a loss, add the
-          new server with playbooks/add_nodes.yml. Then remove this one with playbooks/remove_node.yml, which moves its
-          volumes.
+          new server with {{ 'add_host' | swarm.cluster.remedy }}. Then remove this one with
+          {{ 'remove_host' | swarm.cluster.remedy }}, which moves its volumes.
         quiet: true
 
     # It needs no Python, which a reinstalled host may lack. The file also lists the ids of all managers.
@@ -67,8 +68,8 @@
         that: replace_identity.rc | default(1) != 0
         fail_msg: >-
           {{ swarm_named_node }} answers over ssh and is still its old node, so its data is newer than any backup and its
-          tasks may run. Nothing was changed. Bring it back: see `swarmctl status`, and `systemctl status swarm-agent` on
-          that host. To give it up, switch it off or reinstall it first.
+          tasks may run. Nothing was changed. Bring it back: see {{ 'verb' | swarm.cluster.remedy('status') }}, and
+          `systemctl status swarm-agent` on that host. To give it up, switch it off or reinstall it first.
         quiet: true
 
     - name: Note what the lost node was

@@ -8,6 +8,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tags: [always]
   vars:
     manager_states: "{{ ansible_play_hosts | map('extract', hostvars, 'manager_state') }}"
@@ -30,7 +31,7 @@
           'swarm_answering' in groups or 'have a leader' not in manager_states | map(attribute='msg', default='') | join
         fail_msg: >-
           The swarm does not have a leader, because the managers have no quorum. Start the other managers. If they are gone
-          for good, run playbooks/recover.yml first. See docs/how-to/disasters.md.
+          for good, run {{ 'recover' | swarm.cluster.remedy }} first. See docs/how-to/disasters.md.
         quiet: true
       run_once: true
       any_errors_fatal: true
@@ -40,7 +41,7 @@
         that: groups['swarm_answering'] | default([]) | length > 0
         fail_msg: >-
           No host in the group managers is an active manager. Check them with: systemctl status swarm-agent. If there is
-          no cluster yet, run site.yml. If managers are gone for good, see docs/how-to/disasters.md.
+          no cluster yet, run {{ 'install' | swarm.cluster.remedy }}. If managers are gone for good, see docs/how-to/disasters.md.
           {{ manager_states | selectattr('msg', 'defined') | map(attribute='msg') | unique | join(' ') }}
         quiet: true
       run_once: true

@@ -5,6 +5,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tasks:
     - name: Create the cluster or update its settings
       ansible.builtin.import_role:
@@ -16,6 +17,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: node
 
@@ -24,6 +26,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tasks:
     - name: Check that one router holds the floating address
       swarm.cluster.swarm_ready:

@@ -10,6 +10,7 @@
 - name: Choose the hosts
   hosts: swarm_answering[0]
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:
@@ -34,6 +35,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   roles:
     - role: swarm
@@ -46,6 +48,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   serial: 1
   max_fail_percentage: 0
   roles:
@@ -62,6 +65,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tasks:
     - name: Show the cluster
       ansible.builtin.include_tasks: tasks/show_cluster.yml

@@ -15,6 +15,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:
@@ -106,6 +107,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:
@@ -152,7 +154,7 @@
 
     - name: Say that one manager is left
       ansible.builtin.debug:
-        msg: One manager is left. Add two to the inventory, and run playbooks/add_nodes.yml.
+        msg: One manager is left. Add two to the inventory, and run {{ 'add_host' | swarm.cluster.remedy }}.
       when:
         - not (ansible_check_mode or quorum_only_plans or quorum_agreed is defined)
         - shown_cluster.nodes | selectattr('role', 'eq', 'manager') | list | length == 1

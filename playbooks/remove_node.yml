@@ -11,6 +11,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:
@@ -22,7 +23,7 @@
         fail_msg: >-
           {{ swarm_named_node }} runs as the node {{ remove_name }}, and its former node {{ remove_former | join(', ') }}
           is down. Nothing was changed. To keep the host, recover the former node's volumes and remove that node with
-          playbooks/replace_node.yml -e swarm_node={{ swarm_named_node }}. To remove only one of them, give its id.
+          {{ 'replace_host' | swarm.cluster.remedy(swarm_named_node) }}. To remove only one of them, give its id.
         quiet: true
       vars:
         remove_former: "{{ hostvars[groups['swarm_answering'][0]].target_node.former }}"
@@ -64,9 +65,10 @@
         that: swarm_abandon_volumes | bool or remove_owned | length == 0
         fail_msg: >-
           {{ swarm_named_node }} still owns the volumes {{ remove_owned | join(', ') }}, so it stays in the cluster.
-          Move them with `swarmctl volume move`. If the host is lost, restore them with `swarmctl volume recover`,
-          or replace it with playbooks/replace_node.yml.
-          To remove the node with their data, add -e swarm_abandon_volumes=true.
+          Move them with {{ 'verb' | swarm.cluster.remedy('volume move') }}. If the host is lost, restore them with
+          {{ 'verb' | swarm.cluster.remedy('volume recover') }},
+          or replace it with {{ 'replace_host' | swarm.cluster.remedy(swarm_named_node) }}.
+          To remove the node with their data, add {{ 'abandon_volumes' | swarm.cluster.remedy }}.
         quiet: true
       vars:
         remove_left_here: "{{ remove_volumes.volumes | selectattr('node_id', 'eq', remove_name or 'none') }}"
@@ -104,6 +106,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tasks:
     - name: Leave the cluster
       swarm.cluster.swarm_node:
@@ -121,6 +124,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   vars:
     remove_name: "{{ hostvars[groups['swarm_answering'][0]].target_node.id }}"
     remove_host: "{{ hostvars[groups['swarm_answering'][0]].target_node.host }}"
@@ -150,6 +154,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:

@@ -12,6 +12,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   roles:
     - role: swarm
@@ -40,8 +41,10 @@
       ansible.builtin.assert:
         that: node_all.nodes | selectattr('ID', 'in', replace_lost) | selectattr('Summary.state', 'eq', 'ready') | list | length == 0
         fail_msg: >-
-          {{ swarm_named_node }} has come back, so it is not replaced. To keep it, run site.yml, which gives it its role again.
-          {{ ('That also adds ' ~ replace_name ~ ', unless you take it out with playbooks/remove_node.yml.') * (replace_name != target_node.host) }}
+          {{ swarm_named_node }} has come back, so it is not replaced. To keep it, run
+          {{ 'install' | swarm.cluster.remedy }}, which gives it its role again.
+          {{ ('That also adds ' ~ replace_name ~ ', unless you take it out with ' ~ ('remove_host' |
+          swarm.cluster.remedy) ~ '.') * (replace_name != target_node.host) }}
         quiet: true
       when: replace_agreed is defined
 
@@ -115,6 +118,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   roles:
     - role: swarm
@@ -146,6 +150,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   tasks:

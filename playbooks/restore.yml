@@ -12,6 +12,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   tasks:
@@ -24,6 +25,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:
@@ -50,7 +52,7 @@
         that: restore_state.local_state == 'inactive'
         fail_msg: >-
           {{ inventory_hostname }} is in a cluster ({{ restore_state.local_state }}). If that cluster is lost, first run
-          this on the host: docker swarm leave --force.
+          this on the host: docker --context swarm swarm leave --force.
         quiet: true
 
     - name: Restore the backup and clean up

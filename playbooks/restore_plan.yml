@@ -8,6 +8,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   vars_files: [vars/restore.yml]
   pre_tasks:
@@ -33,6 +34,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   vars_files: [vars/restore.yml]
   roles:
     - role: engine

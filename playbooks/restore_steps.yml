@@ -6,6 +6,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   vars_files: [vars/restore.yml]
   pre_tasks:
@@ -81,6 +82,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   vars_files: [vars/restore.yml]
   roles:
     - role: swarm

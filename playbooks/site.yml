@@ -11,6 +11,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: preflight
       preflight_leaves_address: >-
@@ -44,6 +45,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   serial: 1
   max_fail_percentage: 0
   roles:
@@ -61,6 +63,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tasks:
     - name: Keep a copy of the backups off the site
       ansible.builtin.import_role:

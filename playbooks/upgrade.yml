@@ -15,6 +15,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: preflight
   tasks:
@@ -34,6 +35,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   any_errors_fatal: true
   vars: &upgrade_vars
     upgrade_asked: "{{ groups['swarm_answering'] | difference([inventory_hostname]) | first | default(inventory_hostname) }}"
@@ -55,6 +57,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   tasks:
@@ -75,7 +78,9 @@
     - name: Check that every host is in the cluster
       ansible.builtin.assert:
         that: ansible_facts['swarm_host']['hostname'] in upgrade_nodes.nodes | map(attribute='Summary.hostname')
-        fail_msg: "{{ inventory_hostname }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
+        fail_msg: >-
+          {{ inventory_hostname }} is in the inventory, but not in the cluster. Add it with
+          {{ 'add_host' | swarm.cluster.remedy }}.
         quiet: true
 
     - name: Group hosts by role
@@ -92,6 +97,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   serial: "{{ swarm_upgrade_serial | default(1) }}"
   max_fail_percentage: 0
   roles:
@@ -107,6 +113,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   serial: 1
   max_fail_percentage: 0
   roles:
@@ -121,6 +128,7 @@
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
+  environment: "{{ command_environment | default({}) }}"
   tasks:
     - name: Show the cluster
       ansible.builtin.include_tasks: tasks/show_cluster.yml

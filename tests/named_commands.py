@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import ast
 import functools
+import itertools
 import re
 import subprocess
 from collections.abc import Iterator
@@ -53,7 +54,15 @@ class Refused(Exception):
 
 def in_the_project() -> Iterator[tuple[str, Named]]:
     """Each command with its file and line."""
-    search = ["git", "grep", "--untracked", "-IlE", f"({_PROGRAMS})( |$)", "--", *(f":!{it}" for it in LEFT_OUT)]
+    search = [
+        "git",
+        "grep",
+        "--untracked",
+        "-IlE",
+        rf"({_PROGRAMS})( |$)|verb\(",
+        "--",
+        *(f":!{it}" for it in LEFT_OUT),
+    ]
     for name in subprocess.run(search, cwd=ROOT, capture_output=True, text=True, check=True).stdout.splitlines():
         source = (ROOT / name).read_text()
         for line, text in _strings(ast.parse(source)) if name.endswith(".py") else [(1, source)]:
@@ -62,9 +71,9 @@ def in_the_project() -> Iterator[tuple[str, Named]]:
 
 
 def messages_in(path: Path) -> Iterator[tuple[int, str]]:
-    """If a module names swarmctl: its strings that are no docstrings, each with its line."""
+    """If a module names swarmctl or docker: its strings that are no docstrings, each with its line."""
     source = path.read_text()
-    tree = ast.parse(source if "swarmctl" in source else "")
+    tree = ast.parse(source if re.search("swarmctl|docker ", source) else "")
     docstrings = {it.lineno for it in ast.walk(tree) if isinstance(it, ast.Expr) and isinstance(it.value, ast.Constant)}
     return ((line, text) for line, text in _strings(tree) if line not in docstrings)
 
@@ -78,6 +87,10 @@ def _strings(tree: ast.AST) -> Iterator[tuple[int, str]]:
         elif isinstance(node, ast.JoinedStr):
             yield node.lineno, "".join(str(it.value) if isinstance(it, ast.Constant) else VALUE for it in node.values)
             waiting.extend(it for it in node.values if not isinstance(it, ast.Constant))
+        elif isinstance(node, ast.Call) and getattr(node.func, "id", "") == "verb" and node.args:  # a remedy
+            words = node.args[0].left if isinstance(node.args[0], ast.BinOp) else node.args[0]
+            for _line, text in itertools.islice(_strings(words), 1):
+                yield node.lineno, f"`swarmctl {text}{VALUE * text.endswith(' ')}`"
         else:
             waiting.extend(ast.iter_child_nodes(node))
 

@@ -13,6 +13,6 @@
 - name: Warn about firewalls that may still be open
   ansible.builtin.debug:
     msg: >-
-      The firewall of {{ inventory_hostname }} may still admit the removed host. Run site.yml when
+      The firewall of {{ inventory_hostname }} may still admit the removed host. Run {{ 'install' | swarm.cluster.remedy }} when
       {{ inventory_hostname }} answers. {{ close_done.msg | default('') if close_done is not unreachable else '' }}
   when: close_done is failed or close_done is unreachable

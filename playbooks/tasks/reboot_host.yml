@@ -45,7 +45,7 @@
       ansible.builtin.fail:
         msg: >-
           The reboot of {{ inventory_hostname }} has not ended. The host gets no tasks, and those with data on it wait.
-          If it does not answer, look at its console. When it is up, run this playbook again.
+          If it does not answer, look at its console. When it is up, run {{ 'same_run' | swarm.cluster.remedy }} again.
 
 - name: Bring the services back
   swarm.cluster.swarm_absence:

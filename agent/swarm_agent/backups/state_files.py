@@ -22,7 +22,14 @@ from swarm_agent.volumes.store import VolumeStore
 from . import repository, room
 from .errors import BackupError
 from .local_repository import HOME, LocalRepository
-from .restic import DUMP, Restic
+from .restic import DUMP, WRONG_KEYS, Restic
+
+_ADVICE = {
+    "wrong password": "the password file must hold the password of the state backups",
+    "Host key verification failed": "the keys file must hold the server's lines from ssh-keyscan",
+    WRONG_KEYS: "the server does not accept these keys",
+}
+"""Without a cluster, the password and the keys come from files and not from secrets."""
 
 
 def pack(data_root: Path, file: Path) -> bool:
@@ -55,7 +62,7 @@ def fetch(sources: Sequence[str], password: bytes, keys: bytes, wanted: str, fil
             try:
                 scratch = Path(tempfile.mkdtemp(dir=work))
                 access = Access(_location(source, scratch), password, keys)
-                restic = Restic(stack.enter_context(repository.opened(access, scratch)))
+                restic = Restic(stack.enter_context(repository.opened(access, scratch)), _ADVICE)
                 for snapshot in asyncio.run(restic.snapshots()):
                     found.setdefault(snapshot, []).append(restic)
             except (BackupError, ValueError, zipfile.BadZipFile) as error:

@@ -23,7 +23,8 @@ def explanation(state: SavedState) -> str:
     """What a clone tells its operator."""
     return (
         f"this host is a clone of node {state.node_id}, which runs on another host: run the playbook "
-        "swarm.cluster.site to give it an identity of its own, or `docker swarm leave --force` and join again"
+        "swarm.cluster.site to give it an identity of its own, "
+        "or `docker --context swarm swarm leave --force` and join again"
     )
 
 

@@ -187,7 +187,7 @@ WRONG_UNLOCK_KEY = "swarm could not be unlocked: invalid key provided"
 NOT_LOCKED = "swarm is not locked"
 HOST_REMOVED = (
     "this host was removed from its cluster, so it has stopped its tasks and its router. Its volumes are still on its "
-    "disk. To use it again, run `docker swarm leave --force` on it, and then `swarm host add`"
+    "disk. To use it again, run `docker --context swarm swarm leave --force` on it, and then `swarm host add`"
 )
 
 

@@ -84,7 +84,9 @@ def _joined_late(node: Lifecycle, joining: asyncio.Task[None]) -> None:
     """Record the failure of a join whose request has already timed out."""
     error = None if joining.cancelled() else joining.exception()
     if error is not None:
-        node.failure = f"this node could not join: {error}; run `docker swarm leave` before you try again"
+        node.failure = (
+            f"this node could not join: {error}; run `docker --context swarm swarm leave` before you try again"
+        )
 
 
 async def leave(node: Lifecycle, force: bool) -> None:

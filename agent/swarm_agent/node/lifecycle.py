@@ -148,7 +148,9 @@ class Lifecycle:
             await self.load_membership(state, None)
         except locking.Locked:
             self.locked = state
-            log.info("this manager is locked; run `docker swarm unlock` and enter the cluster's unlock key")
+            log.info(
+                "this manager is locked; run `docker --context swarm swarm unlock` and enter the cluster's unlock key"
+            )
 
     async def load_membership(self, state: SavedState, lock: bytes | None) -> None:
         """Start a saved membership in the background. Raises Locked."""

@@ -142,8 +142,7 @@ class Notifier(SingleLoop):
         reason = (
             f"{f'it does not reach {missing}; ' if missing else ''}a quorum needs {len(managers) // 2 + 1} of "
             f"{len(managers)} managers. Without one, tasks run on, but none is replaced and nothing can be changed. "
-            "Start the others, or repair the network. If they are lost for good, run "
-            "`docker swarm init --force-new-cluster` on this one."
+            "Start the others, or repair the network. If they are lost for good, run `swarm recover`."
         )
         text = "this manager has lost the quorum"
         return [Problem(kind="cluster", id="", name=host_name(view, own), text=text, reason=reason, severity="bad")]

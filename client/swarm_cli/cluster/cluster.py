@@ -250,7 +250,7 @@ def update(client: Client, console: Console, action: str, service: str) -> None:
     """Pause or resume a service's update.
 
     Updated tasks keep the new version. The others keep the old one until the update continues.
-    `docker service rollback SERVICE` reverts a paused update.
+    `swarm docker service rollback SERVICE` reverts a paused update.
     """
     client.post(join_path("/swarm-agent/v1/services", service, action))
     console.print(f"the update of {service} {'is paused' if action == 'pause' else 'continues'}")

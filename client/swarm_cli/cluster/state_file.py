@@ -84,7 +84,7 @@ def restore(
         }
         node_id = client.post("/swarm-agent/v1/restore", request)
     console.print(f"The cluster is restored; this node ({node_id}) is its only manager.")
-    console.print("To add other hosts, get a token with `docker swarm join-token`.")
+    console.print("To add other hosts, get a token with `docker --context swarm swarm join-token worker`.")
 
 
 def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:

@@ -29,7 +29,6 @@ from swarm_client.transport.tunnel import Tunnel
 from .described import Described
 from .maintenance import listed_as, reach
 from .operation import Operation, chosen, operate, servers_of
-from .report import in_own_terms
 from .server import Server
 
 _SETTINGS = ("swarm_drain_timeout", "swarm_drop_writes", "swarm_router_notice")
@@ -220,7 +219,7 @@ def _step(operation: Operation, text: str, warnings: list[str], advice: str = ""
         with operation.pulse.during(text):
             yield
     except ClientError as error:
-        raise ClientError(in_own_terms(str(error)) + advice) from None
+        raise ClientError(str(error) + advice) from None
     finally:
-        operation.output.warn(map(in_own_terms, warnings))
+        operation.output.warn(warnings)
     operation.pulse.done(text)

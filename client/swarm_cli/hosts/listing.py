@@ -12,8 +12,6 @@ from swarm_client.resources.cluster import namesake_warnings, node_summary
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport import clusters
 
-from .report import in_own_terms
-
 
 def list_hosts(form: str, client: Client, output: Output) -> None:
     """List the hosts as a manager sees them."""
@@ -22,7 +20,7 @@ def list_hosts(form: str, client: Client, output: Output) -> None:
         output.json(nodes)
     else:
         _print_nodes(nodes, output)
-        output.warn(map(in_own_terms, namesake_warnings(nodes)))
+        output.warn(namesake_warnings(nodes))
         output.warn(
             f"the reboot of {node['hostname']} has not ended; if no command is at work, finish it with "
             f"`swarm host reboot {node['hostname']}`"

@@ -28,13 +28,9 @@ from .pulse import Pulse
 from .report import Report, Result
 from .server import Server
 
-_FINAL = (
-    "runs and is in the cluster",
-    "has come back, so it is not replaced",
-    "these servers are in a cluster",
-    "To accept that, add",
-)
-"""Refusals that name another command. A second run would not help."""
+
+class CutOff(ClientError):
+    """A playbook has lost a host, or Ansible has ended without a failed task."""
 
 
 def chosen(options: argparse.Namespace) -> Cluster:
@@ -78,9 +74,9 @@ class Operation:
             if report.drained:
                 failure += f"\n{report.drained} stays drained until `swarm host activate {report.drained}`."
             places = [*(f"Inventory: {path}" for path in own), f"Ansible's output: {self._log.name}"]
-            is_final = any(words in failure for words in _FINAL)
-            advice = [] if is_final else ["Fix the cause, and run the same command again."]
-            raise ClientError("\n".join([failure, *advice, *places]))
+            advice = "Unless this advises something else, fix the cause and run the same command again."
+            kind = CutOff if report.was_cut_off else ClientError
+            raise kind("\n".join([failure, advice, *places]))
         return report
 
     def _without_waiting(self) -> list[Path]:

@@ -13,6 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from swarm_client.rules import remedies
+
 from .logins import Logins
 from .report import Report
 
@@ -23,6 +25,7 @@ _COLLECTIONS_PATH = _INSTALLED if (_INSTALLED / "ansible_collections").is_dir() 
 _COLLECTION = _COLLECTIONS_PATH / "ansible_collections" / "swarm" / "cluster"
 # The command's own playbooks, those of an installed collection, and those of a checkout.
 _FOLDERS = (_HERE / "plays", _COLLECTION / "playbooks", _HERE.parents[2] / "playbooks")
+_FRONT_END = {remedies.VARIABLE: remedies.COMMAND}  # makes filters and modules advise commands, not playbooks
 _GRACE = 5  # seconds for Ansible to end its workers
 
 
@@ -45,7 +48,7 @@ def run(
             binary=sys.executable,
             cmdline=shlex.join(["-P", "-m", "ansible", "playbook", str(path), *asking]),
             inventory=[str(inventory) for inventory in inventories],
-            extravars=dict(variables),
+            extravars={**variables, "command_environment": _FRONT_END},
             envvars=_environment(logins, folder),
             passwords={r"^BECOME password.*:\s*$": logins.password},
             suppress_env_files=True,  # keeps the password off the disk
@@ -64,6 +67,7 @@ def run(
 
 def _environment(logins: Logins, folder: Path) -> dict[str, str]:
     return {
+        **_FRONT_END,
         "ANSIBLE_CONFIG": str(_HERE / "plays" / "ansible.cfg"),
         "ANSIBLE_COLLECTIONS_PATH": str(_COLLECTIONS_PATH),  # Ansible would prefer a copy from ansible-galaxy
         "ANSIBLE_HOST_KEY_CHECKING": "True",  # ansible-runner turns it off

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import re
 import subprocess
 
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
 
 from .listing import show_nodes
-from .operation import chosen, operate
+from .operation import CutOff, chosen, operate
 from .report import Report
 from .server import Server, parse
 
@@ -64,8 +63,8 @@ def reboot(
                 swarm_drop_writes=options.drop_writes or None,
                 reboot_acts=not dry_run,
             )
-        except ClientError as error:
-            raise ClientError(_in_own_terms(str(error))) from None
+        except CutOff as error:
+            raise ClientError(f"{error}\n{UNFINISHED}") from None
         _show_result(report, output, dry_run=dry_run)
 
 
@@ -87,16 +86,6 @@ def _check_silent_login(server: Server) -> None:
             f"after its reboot, this command must log in to {server} without a question, which fails: "
             f"{done.stderr.strip()}\nNo host was changed. Use a key, and load it with `ssh-add` if it has a passphrase."
         )
-
-
-def _in_own_terms(text: str) -> str:
-    """Replace the playbook's variables by options. Only a lost connection keeps it from telling what it has left."""
-    for costs in sorted(re.findall("-e swarm_reboot_accept=([a-z,]+)", text), key=len, reverse=True):
-        options = " ".join(f"--accept {cost}" for cost in costs.split(","))
-        text = text.replace(f"-e swarm_reboot_accept={costs}", options)
-    text = text.replace("-e swarm_reboot_ignore_services=", "--ignore-service ")
-    text = text.replace("playbooks/upgrade.yml", "`swarm upgrade`")
-    return f"{text}\n{UNFINISHED}" if "cannot reach " in text or "Ansible ended" in text else text
 
 
 def _show_result(report: Report, output: Output, *, dry_run: bool) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
 
-from .report import Report, Result, in_own_terms
+from .report import Report, Result
 
 
 def fact(report: Report, name: str) -> Result:
@@ -19,12 +19,12 @@ def fact(report: Report, name: str) -> Result:
 def show_plan(plan: Result, output: Output) -> None:
     """Raises ClientError if the plan has refusals."""
     for line in plan["lines"]:
-        output.line(f"  {in_own_terms(line)}")
+        output.line(f"  {line}")
     if plan["refusals"]:
-        raise ClientError("\n".join(["nothing was changed:", *map(in_own_terms, plan["refusals"])]))
+        raise ClientError("\n".join(["nothing was changed:", *plan["refusals"]]))
 
 
 def show_done(done: Result, output: Output) -> None:
     """Say which data the volumes have, and what is left to do."""
     for line in done["lines"]:
-        output.line(in_own_terms(line))
+        output.line(line)

@@ -18,23 +18,6 @@ _SHOWN = 5  # hosts in a line of progress
 # The host that runs these modules is not the one concerned.
 _ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready", "swarm_recovery", "swarm_restore")
 _PRINTED_BY_VERBS = ("Show the cluster", "Show the plan", "Show the result")
-# The playbooks' advice, in this command's terms.
-_ADVICE = {
-    "-e swarm_abandon_volumes=true": "--abandon-volumes",
-    "-e swarm_restore_trial=true": "--trial",
-    "-e swarm_router_address=": "--router-address ",
-    "-e swarm_backup_id=": "--backup ",
-    "set drop_writes, or in a playbook add -e swarm_drop_writes=true": "add --drop-writes",
-    "`swarmctl ": "`swarm ",
-    "playbooks/add_nodes.yml": "`swarm host add`",
-    "playbooks/replace_node.yml -e swarm_node=": "swarm host replace ",
-    "playbooks/replace_node.yml": "`swarm host replace`",
-    "playbooks/remove_node.yml": "`swarm host rm`",
-    "playbooks/recover.yml": "`swarm recover`",
-    "playbooks/drain.yml": "`swarm host drain`",
-    "site.yml": "`swarm init`",
-    "this playbook": "this command",
-}
 
 
 class Report:
@@ -106,9 +89,9 @@ class Report:
         self._warn(notes)
 
     def _warn(self, notes: list[str]) -> None:
-        if notes:
+        if notes and self._action != "raw":  # it only warns that it ignores the play's environment
             self._pulse.clear()
-            self._output.warn(map(in_own_terms, notes))
+            self._output.warn(notes)
 
     def tick(self) -> None:
         """Show the running task."""
@@ -125,10 +108,15 @@ class Report:
             self._pulse.done(f"{self._task} ({hosts})" if hosts else self._task)
         self._task, self._action, self._changed, self._busy = "", "", [], set()
 
+    @property
+    def was_cut_off(self) -> bool:
+        """Whether a lost connection or Ansible's own end may have kept the playbook from saying what it has left."""
+        return bool(self._unreachable) or not self._failures
+
     def failure(self, code: int, down: set[str]) -> str:
         """Return why the playbook failed, or "". It may do without the hosts that are known to be `down`."""
         lines = [
-            f'the step "{task}" failed{" on " if hosts else ""}{", ".join(sorted(hosts))}:\n{in_own_terms(reason)}'
+            f'the step "{task}" failed{" on " if hosts else ""}{", ".join(sorted(hosts))}:\n{reason}'
             for (task, reason), hosts in self._failures.items()
         ]
         lines += [f"cannot reach {host}: {reason}" for host, reason in self._unreachable.items() if host not in down]
@@ -154,10 +142,3 @@ def _warnings(host: str, result: Result) -> list[str]:
 def _warning(warning: Any) -> str:
     """Ansible gives a text or an object, depending on its version."""
     return str(warning.get("event", warning).get("msg", warning) if isinstance(warning, dict) else warning)
-
-
-def in_own_terms(text: str) -> str:
-    """A playbook's text, with this command's verbs and options in its advice."""
-    for theirs, ours in _ADVICE.items():
-        text = text.replace(theirs, ours)
-    return text

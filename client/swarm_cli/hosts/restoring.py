@@ -29,7 +29,7 @@ from swarm_client.transport.clusters import Cluster
 from . import inventory, joining, recovery_text, remembered
 from .listing import show_nodes
 from .operation import Operation, operate
-from .report import Result, in_own_terms
+from .report import Result
 from .server import Server, parse
 
 SECOND_NAME = "restored"
@@ -209,9 +209,9 @@ def _ask(plan: Result, options: argparse.Namespace, output: Output) -> bool:
     """Show the plan, and return whether to go on. Raises ClientError for a refusal, also the user's."""
     output.heading("Plan")
     for line in plan["lines"]:
-        output.line(f"  {in_own_terms(line)}")
+        output.line(f"  {line}")
     if plan["refusals"]:
-        raise ClientError("\n".join([*map(in_own_terms, plan["refusals"]), f"So {_UNTOUCHED}"]))
+        raise ClientError("\n".join([*plan["refusals"], f"So {_UNTOUCHED}"]))
     if options.dry_run:
         output.line(f"Because of --dry-run, {_UNTOUCHED}")
         return False

@@ -14,7 +14,7 @@ from swarm_client.api.errors import ClientError
 def swarm(monkeypatch):
     def run(*words, repository=""):
         status = {"Repository": repository, "Paused": bool(repository), "Copies": []}
-        monkeypatch.setattr(Client, "json", lambda *_: status)
+        monkeypatch.setattr(Client, "get", lambda *_: status)
         parser = argparse.ArgumentParser(prog="swarm")
         cluster_verbs.add_commands(parser.add_subparsers())
         options = parser.parse_args(["offsite", *words])

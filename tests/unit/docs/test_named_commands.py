@@ -60,3 +60,14 @@ def test_a_wrong_command_is_found(text: str, reason: str) -> None:
     [(_, command)] = in_text(text)
     with pytest.raises(Refused, match=reason):
         check(command)
+
+
+def test_the_agents_advice_points_the_docker_cli_at_the_cluster() -> None:
+    """Without a context, the CLI on a host talks to the plain engine."""
+    wrong = [
+        f"{path}:{line}"
+        for path in (ROOT / "agent" / "swarm_agent").rglob("*.py")
+        for line, text in messages_in(path)
+        if re.search(r"(run:? |with: |or |and )`?docker (swarm|node|service|network) ", text)
+    ]
+    assert wrong == []

@@ -209,7 +209,9 @@ async def test_a_former_manager_gains_nothing_from_the_roots_key(site):
     await site.write(lambda tx: tx.update(replace(tx.cluster(), blacklisted={})))  # as after some months
     await until(lambda: not site.nodes["m1"].manager().cluster.blacklisted)
     await refused("is not in this manager's list of nodes")
-    with pytest.raises(RemoteError, match="was removed from the cluster; run `docker swarm leave --force`"):
+    with pytest.raises(
+        RemoteError, match="was removed from the cluster; run `docker --context swarm swarm leave --force`"
+    ):
         await former.join(site.request(site.tokens.manager))
 
 

@@ -32,7 +32,8 @@ def readmitted(
     node = view.get(Node, former.node_id)
     if node is None:
         raise Forbidden(
-            f"node {former.node_id} was removed from the cluster; run `docker swarm leave --force` on its host, and "
+            f"node {former.node_id} was removed from the cluster; "
+            f"run `docker --context swarm swarm leave --force` on its host, and "
             "join as a new node"
         )
     role = "manager" if node.raft_id else node.spec.role
@@ -41,7 +42,7 @@ def readmitted(
     if is_connected(node.id) and _has_later_certificate(node, asked.certificate):
         raise Forbidden(
             f"node {node.id} is connected with a later certificate, so this host is an old copy of it; "
-            "run `docker swarm leave --force` here, and join as a new node"
+            "run `docker --context swarm swarm leave --force` here, and join as a new node"
         )
     return Identity(node.id, role, cluster.id)
 

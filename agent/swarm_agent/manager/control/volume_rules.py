@@ -144,5 +144,5 @@ def check_removal(view: Reader, node: Node) -> None:
             f"node {node.description.hostname or node.id} owns the managed volumes "
             f"{', '.join(names[: levels.MAX_NAMES])}{more}",
             remedy=f"move, recover or remove them with swarm volume, "
-            f"or give up their data with: docker node update --label-add {LABEL}={ABANDON} {node.id}",
+            f"or give up their data with: swarm docker node update --label-add {LABEL}={ABANDON} {node.id}",
         )

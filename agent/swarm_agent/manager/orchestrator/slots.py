@@ -56,7 +56,7 @@ def why_needed(view: Reader, service: Service, tasks: Collection[Task], *, at_le
     name = service.spec.name
     return (
         f"slot {down[0]} of service {name} is down or moving, so slot {min(own)} keeps running; "
-        f"to stop it anyway, run: docker service update --detach --label-add {MAX_DOWN}={len(down) + 1} {name}"
+        f"to stop it anyway, run: swarm docker service update --detach --label-add {MAX_DOWN}={len(down) + 1} {name}"
     )
 
 

@@ -114,7 +114,7 @@ def _remedy(network: Network) -> str:
     name = network.spec.name
     if network.spec.ingress:
         return (
-            f"remove the services that publish ports, then run `docker network rm {name}` and "
-            f"`docker network create --driver overlay --ingress --subnet FREE_SUBNET {name}`"
+            f"remove the services that publish ports, then run `swarm docker network rm {name}` and "
+            f"`swarm docker network create --driver overlay --ingress --subnet FREE_SUBNET {name}`"
         )
     return f"remove network {name} and create it again with a subnet that no host uses"

@@ -15,12 +15,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
     has_begun,
     reboot_text,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
 def reboot_notes(nodes: Sequence[Json]) -> list[str]:
     """One sentence for each node that needs a reboot, or whose reboot has not ended."""
     return [
-        f"the reboot of {node['hostname']} has not ended; if no run is at work, finish it with playbooks/reboot.yml"
+        f"the reboot of {node['hostname']} has not ended; if no run is at work, finish it with {Action.REBOOT_HOST()}"
         if has_begun(node)
         else f"{node['hostname']}: reboot {reboot_text(node)}"
         for node in nodes
@@ -49,7 +50,7 @@ def _node_of(nodes: Sequence[Json], name: str, host: Json) -> Json:
             return node
     raise AnsibleFilterError(
         f"{name} is in the inventory, but is locked or not in this cluster. Unlock it, or add it with "
-        "playbooks/add_nodes.yml."
+        f"{Action.ADD_HOST()}."
     )
 
 

@@ -18,6 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import ATTEMPTS, Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import IGNORED
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_table import TABLE
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
 class Declaration(Access):
@@ -71,7 +72,7 @@ class Declaration(Access):
         except ApiError as error:
             if error.status != 404:
                 raise
-            raise ClientError("this host's agent is too old for that; upgrade it with playbooks/upgrade.yml") from None
+            raise ClientError(f"this host's agent is too old for that; upgrade it with {Action.UPGRADE()}") from None
 
     def guard_cluster(self, wanted):
         """Raise ClientError if this host manages a cluster other than `wanted`."""

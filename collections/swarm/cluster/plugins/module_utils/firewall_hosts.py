@@ -24,6 +24,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_chains import NftChain
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import NOTHING, Wishes, merged_hosts
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 RECORD_FILE = "/etc/swarm-agent/firewall.json"
 
@@ -54,7 +55,9 @@ class _Record:
         try:
             self.values: dict[str, Any] = json.loads(hostfacts.contents(RECORD_FILE) or "{}")
         except ValueError as error:
-            module.fail_json(msg=f"{RECORD_FILE} is damaged ({error}). Remove it, and run site.yml on all hosts.")
+            module.fail_json(
+                msg=f"{RECORD_FILE} is damaged ({error}). Remove it, and run {Action.INSTALL()} on all hosts."
+            )
 
     def update(self, **values: Any) -> None:
         """Store the values if they are new."""

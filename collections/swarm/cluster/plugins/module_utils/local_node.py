@@ -18,6 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     manager_addrs,
     node_summary,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 # Options for creating or joining a cluster.
 MEMBERSHIP_SPEC = {
@@ -155,7 +156,8 @@ class LocalNode(Declaration):
             if is_expired(self.swarm()):  # otherwise a manager was faster by itself, or only the session is late
                 if error.kind == Kind.ALREADY_MEMBER:
                     raise ClientError(
-                        "the certificate has expired, and the agent is too old to replace it; run all of site.yml"
+                        f"the certificate has expired, and the agent is too old to replace it; "
+                        f"run all of {Action.INSTALL()}"
                     ) from None
                 raise
         self.check_cluster(self.wait_for("active"))

@@ -9,6 +9,7 @@ the one that still runs. So no cluster is created while any host is a member of 
 
 from __future__ import annotations
 
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
 
 
@@ -79,8 +80,8 @@ def _twin_problem(hosts):
     if not twins:
         return ""
     return (
-        f"These hosts have the same node id, so one is a clone of the other: {'; '.join(twins)}. Run this playbook "
-        f"again in a minute, or run on the clone: docker --context swarm swarm leave --force"
+        f"These hosts have the same node id, so one is a clone of the other: {'; '.join(twins)}. Run "
+        f"{Action.SAME_RUN()} again in a minute, or run on the clone: docker --context swarm swarm leave --force"
     )
 
 

@@ -16,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
     usable_distributions,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import is_public
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 MIN_MEMORY = 400 * 2**20
 MIN_DISK = 1024 * 2**20
@@ -61,7 +62,7 @@ def engine_findings(facts):
         text = "the engine is in Docker's own swarm mode"
         found.append(finding("engine", text, "a plain engine", "docker swarm leave --force"))
     if not facts["engine_path"] and facts["engine_version"]:
-        fix = "remove it, for example with snap remove docker; this playbook then installs a package"
+        fix = f"remove it, for example with snap remove docker; {Action.SAME_RUN()} then installs a package"
         text = f"Docker {facts['engine_version']} runs, but dockerd is missing: the engine is a snap or is not Docker"
         found.append(finding("engine", text, "an engine that runs as docker.service", fix))
     elif not facts["engine_path"] and not facts["package_manager"]:

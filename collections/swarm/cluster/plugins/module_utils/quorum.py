@@ -20,6 +20,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import verb
 
 PATH = "/swarm-agent/v1/quorum"
 POLL = 0.5  # seconds
@@ -104,7 +105,7 @@ class Quorum:
             if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
                 self.warnings.append(f"{node['hostname']} is no manager yet; run `swarm init` when it is ready")
         if self._client.get("/swarm-agent/v1/offsite").get("Paused"):
-            self.warnings.append("the off-site copy is paused, as after any restore; run `swarmctl offsite resume`")
+            self.warnings.append(f"the off-site copy is paused, as after any restore; run {verb('offsite resume')}")
         self._client.delete(PATH)
 
     def _promote(self, node_id: str) -> None:

@@ -36,19 +36,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     node_summary,
     set_labels,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE, verb
 
 OFFSITE = "/swarm-agent/v1/offsite"
 STATE = "_state"
 # restic's errors are worded for a running cluster, which has these things in secrets.
-_ADVICE = {
-    "the secret in swarm.backup.password must hold the password that created the repository": (
-        "the password file must hold the password of the state backups"
-    ),
-    "the keys in the secret of swarm.backup.keys": "these keys",
-    "the secret in swarm.backup.keys": "the keys file",
-    "--backup or swarm_backup_id": "-e swarm_backup_id=ID",
-}
 
 
 @contextlib.contextmanager
@@ -136,8 +128,6 @@ class Restore:
             code, output, errors = self._module.run_command([*command, self._params["repository"]])
         if code:
             reason = errors.strip().removeprefix("swarmctl: ").removeprefix("found no state backup; ")
-            for theirs, ours in _ADVICE.items():
-                reason = reason.replace(theirs, ours)
             raise ClientError(f"cannot read the state backup: {reason}")
         return str(output)
 
@@ -222,5 +212,5 @@ class Restore:
                 if name not in begun:
                     begun += self._client.post(f"{volumes.PATH}/{name}/backups", {})["Volumes"]
             except ApiError as error:
-                lines.append(f"Volume {name} has no new backup yet ({error.reason}); see `swarmctl volume ls`.")
-        return [f"A new backup of {', '.join(begun)} has begun; `swarmctl volume ls` shows it."] * bool(begun) + lines
+                lines.append(f"Volume {name} has no new backup yet ({error.reason}); see {verb('volume ls')}.")
+        return [f"A new backup of {', '.join(begun)} has begun; {verb('volume ls')} shows it."] * bool(begun) + lines

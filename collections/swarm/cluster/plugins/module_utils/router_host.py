@@ -22,6 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLD
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = f"{hostfacts.ROUTER}.service"
@@ -69,7 +70,7 @@ def findings(facts: Json) -> list[Json]:
         fix = f"stop {holder} (ss -lnp sport = :{port.partition('/')[0]}), {otherwise}"
         found.append(finding("router", f"{port} is in use by {holder}", "a free port for the router", fix))
     for port in facts["published"]:
-        fix = f"run upgrade.yml first, {otherwise}"
+        fix = f"run {Action.UPGRADE()} first, {otherwise}"
         found.append(finding("router", f"a service publishes {port}", "a free port for the router", fix))
     if facts["lacks_lua"]:
         found.append(finding("router", "HAProxy without Lua", "HAProxy with Lua", "install the distribution's package"))

@@ -107,13 +107,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
     has_begun,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import ROUTER_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
 def check(client: Client, absence: Absence, params: dict[str, Any]) -> dict[str, Any]:
     answer = absence.check(params["accept"])
     writes = losses_on(client, absence.find()["id"])
     if writes and not params["drop_writes"]:
-        advice = "To reboot without them, set drop_writes, or in a playbook add -e swarm_drop_writes=true."
+        advice = f"To reboot without them, {Action.DROP_WRITES()}."
         raise ClientError("\n".join([*writes, advice]))
     costs = [finding["Text"] for finding in answer["Findings"] if finding["Severity"] != "ok"]
     return {"costs": costs + writes, "floating_address": answer["Floating"]}

@@ -392,6 +392,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan, read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_values import without_empty
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import (
     SECOND,
     duration,
@@ -400,7 +401,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.v
 )
 
 NOTICE = 25  # seconds until a host has told the managers of a newly installed wireguard-go
-TOO_OLD = "this host's agent is too old to encrypt all traffic; upgrade it with playbooks/upgrade.yml"
+TOO_OLD = f"this host's agent is too old to encrypt all traffic; upgrade it with {Action.UPGRADE()}"
 
 
 def external_cas(wanted):

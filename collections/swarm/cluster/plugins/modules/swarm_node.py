@@ -208,6 +208,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     routers_of,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import verb
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
 
 OPTIONS = (
@@ -320,8 +321,9 @@ class NodeState(LocalNode):
         host = node_summary(node)["hostname"] or self.name
         if names and not self.params["abandon_volumes"]:
             raise ClientError(
-                f"node {host} owns the volumes {names}, so it stays in the cluster. Move them with `swarmctl volume "
-                f"move`, or restore them elsewhere with `swarmctl volume recover`. To remove the node with their "
+                f"node {host} owns the volumes {names}, so it stays in the cluster. Move them with "
+                f"{verb('volume move')}, or restore them elsewhere with {verb('volume recover')}. "
+                f"To remove the node with their "
                 f"data, set abandon_volumes: true."
             )
         if names:

@@ -102,14 +102,16 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import com
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import TOO_OLD
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import too_old_error
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
 def refuse_controller(controller: list[str]) -> None:
     is_container = Path("/run/systemd/container").exists()
     if reboot.runs_controller(reboot.this_boot(), reboot.boot_of(*controller[:2]), is_container=is_container):
         raise ClientError(
-            "this playbook runs on this host, so nothing would watch its reboot or end it; run it on another machine"
+            f"{Action.SAME_RUN()} runs on this host, so nothing would watch its reboot or end it; "
+            "run it on another machine"
         )
 
 
@@ -142,7 +144,7 @@ def identify(client: Client) -> dict[str, str]:
     except ApiError as error:
         if error.status != 404:
             raise
-        raise ClientError(TOO_OLD) from None
+        raise too_old_error() from None
     info = client.get("/info")
     node_id = info["Swarm"].get("NodeID") or ""
     return {"boot": reboot.this_boot(), "needed": needed, "node_id": node_id, "hostname": info["Name"]}

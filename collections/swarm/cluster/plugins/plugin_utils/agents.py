@@ -9,8 +9,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+
 Node = Mapping[str, Any]
-UPGRADE = "run the playbook upgrade.yml"
 
 
 def age(node: Node) -> tuple[int, list[int], bool]:
@@ -34,11 +35,11 @@ def agent_problems(nodes: Sequence[Node]) -> list[str]:
     ]
     if any(node["leader"] and not node["agent"] for node in nodes):
         # Such a leader does not record what the other agents report.
-        return [*found, f"the leader runs an agent older than 0.5, and other hosts may too: {UPGRADE}"]
+        return [*found, f"the leader runs an agent older than 0.5, and other hosts may too: run {Action.UPGRADE()}"]
     newest = max(nodes, key=age, default={})
     return found + [
         f"node {node['hostname'] or node['id']} runs {agent_of(node)}, "
-        f"but {newest['hostname']} runs {agent_of(newest)}: {UPGRADE}"
+        f"but {newest['hostname']} runs {agent_of(newest)}: run {Action.UPGRADE()}"
         for node in nodes
         if age(node) < age(newest)
     ]

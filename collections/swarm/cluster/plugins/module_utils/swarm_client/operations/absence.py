@@ -18,14 +18,13 @@ from ..resources.health import problems, short_by_drains
 from ..resources.patch import labels_of
 from ..resources.routes import ROUTER_LABEL, route_list, router_problem, routers_of
 from ..resources.volumes import managed_volumes
+from ..rules.remedies import Action, verb
 
 LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
 COSTS = ("volume", "data", "service", "router", "manager", "quorum")
 LEVEL = 5
 SETTLE = 30  # the most seconds to wait for a healthy cluster before a reboot
 POLL = 0.5  # seconds
-TOO_OLD = "the agents are too old for a planned reboot; upgrade them with playbooks/upgrade.yml"
-_IGNORE = "`swarmctl status` shows the cause. To go on without a service, add -e swarm_reboot_ignore_services=NAME"
 
 
 def has_begun(node: Json) -> bool:
@@ -49,8 +48,8 @@ def refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
     if not costs:
         return ""
     lines = [f"- {one['Text']}" + (f". To avoid that, {one['Remedy']}" if one["Remedy"] else "") for one in costs]
-    kinds = ",".join(kind for kind in COSTS if kind in {*accepted, *(one["Kind"] for one in costs)})
-    advice = f"To accept that, add -e swarm_reboot_accept={kinds}"
+    kinds = [kind for kind in COSTS if kind in {*accepted, *(one["Kind"] for one in costs)}]
+    advice = f"To accept that, add {Action.ACCEPT_COSTS(*kinds)}"
     return "\n".join([f"A reboot of {host} would cost more than you have accepted:", *lines, advice])
 
 
@@ -93,7 +92,7 @@ class Absence:
         """The node's summary."""
         found = find_node(self._client.get("/nodes"), self._id)
         if found is None:
-            raise ClientError(f"the cluster has no node {self._id}; add its host with playbooks/add_nodes.yml")
+            raise ClientError(f"the cluster has no node {self._id}; add its host with {Action.ADD_HOST()}")
         node: Json = node_summary(found)
         self._id, self.host = node["id"], node["hostname"] or node["id"]
         return node
@@ -105,7 +104,7 @@ class Absence:
         except ApiError as error:
             if error.status != 404:
                 raise
-            raise ClientError(TOO_OLD) from None
+            raise too_old_error() from None
 
     def check(self, accepted: Collection[str]) -> Json:
         """Check that the node may reboot now. Returns the answer of `ask`."""
@@ -119,7 +118,9 @@ class Absence:
                 raise ClientError(
                     f"{self.host} is paused, so its tasks would not start again after a reboot; activate or drain it"
                 )
-            self._wait(self._unhealthy, f"the cluster cannot spare {self.host}", _IGNORE, min(SETTLE, self._timeout))
+            self._wait(
+                self._unhealthy, f"the cluster cannot spare {self.host}", _advise_ignoring(), min(SETTLE, self._timeout)
+            )
         return self._afford(accepted)
 
     def _afford(self, accepted: Collection[str]) -> Json:
@@ -149,7 +150,7 @@ class Absence:
 
     def wait_until_present(self) -> None:
         advice = f"See `journalctl -b -u swarm-agent -u docker -u swarm-router` on {self.host}."
-        advice += " The host gets no tasks until you run this playbook again."
+        advice += f" The host gets no tasks until you run {Action.SAME_RUN()} again."
         subject = f"{self.host} has not returned to the cluster"
         self._wait(lambda: self._missing() or self._cut_off(), subject, advice, self._timeout)
 
@@ -168,7 +169,7 @@ class Absence:
 
     def wait_for_services(self) -> None:
         subject = f"{self.host} is up, but the services are not back"
-        self._wait(lambda: self._unhealthy() or self._cut_off(), subject, _IGNORE, self._timeout)
+        self._wait(lambda: self._unhealthy() or self._cut_off(), subject, _advise_ignoring(), self._timeout)
 
     def _update(self, change: Callable[[Json], Json]) -> None:
         """Repeats the write after a conflict, and while a leader hands over."""
@@ -245,3 +246,12 @@ class Absence:
         unsettled = answer["Unsettled"]
         found = [*self._missing(), *answer["OtherPaths"], *problems(nodes, services, [], ignored, managers=False)]
         return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))
+
+
+def too_old_error() -> ClientError:
+    """Return the error for an agent that lacks the routes of a planned reboot."""
+    return ClientError("the agents are too old for a planned reboot", remedy=f"upgrade them with {Action.UPGRADE()}")
+
+
+def _advise_ignoring() -> str:
+    return f"{verb('status')} shows the cause. To go on without a service, add {Action.IGNORE_SERVICE('NAME')}"

@@ -10,6 +10,7 @@ from ..api.errors import ClientError
 from ..api.reading import Access
 from ..deploy.data.folder_reading import losses_on
 from ..resources import volumes
+from ..rules.remedies import Action
 
 RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
@@ -30,7 +31,7 @@ def check_drain(client: Client, node: Json, drop_writes: bool, warnings: list[st
         return
     losses = losses_on(client, node["ID"])
     if losses and not drop_writes:
-        advice = "To drain without them, set drop_writes, or in a playbook add -e swarm_drop_writes=true."
+        advice = f"To drain without them, {Action.DROP_WRITES()}."
         raise ClientError("\n".join([*losses, advice]))
     warnings += losses
 

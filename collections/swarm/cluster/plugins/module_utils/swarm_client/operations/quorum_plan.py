@@ -10,7 +10,7 @@ import datetime
 from collections.abc import Mapping, Sequence
 
 from ..api.answers import Json
-from ..rules.remedies import DISASTERS_PAGE
+from ..rules.remedies import DISASTERS_PAGE, Action, verb
 from ..rules.words import age_text
 from .recovery_plan import backup_text
 
@@ -120,7 +120,8 @@ class Survey:
             if report["State"] == "old":
                 raise Refusal(
                     f"the manager {name} runs a release before 0.7, which cannot report without a quorum. If the "
-                    "others are switched off for good, run `docker swarm init --force-new-cluster` on one manager, "
+                    "others are switched off for good, "
+                    "run `docker --context swarm swarm init --force-new-cluster` on one manager, "
                     "and then `swarm host replace` for each lost host."
                 )
 
@@ -255,7 +256,8 @@ class Survey:
         machines = {node["ID"] for node in self.observed if node["Presence"] == "machine"}
         found = [f"{name}: {it['Error']}" for name, it in self.members.items() if it["Error"]]
         found += [
-            f"{name} is not in this state. Run `docker swarm leave --force` on it, and then `swarm init`."
+            f"{name} is not in this state. Run `docker --context swarm swarm leave --force` on it, "
+            f"and then `swarm init`."
             for name, it in self.members.items()
             if it["NodeID"] not in {node["ID"] for node in nodes}
         ]
@@ -287,8 +289,8 @@ def _kept(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str]:
         if constraints := sorted({text for it in own for text in it.get("Constraints", ())}):
             found[node["ID"]] = (
                 f"Node {name} stays, and its volumes WAIT ({', '.join(sorted(it['Name'] for it in own))}): no survivor "
-                f"meets {' and '.join(constraints)}. Give it a new server with playbooks/replace_node.yml -e "
-                f"swarm_node={name}, or change the constraints and run `swarmctl volume recover {name}`."
+                f"meets {' and '.join(constraints)}. Give it a new server with "
+                f"{Action.REPLACE_HOST(name)}, or change the constraints and run {verb(f'volume recover {name}')}."
             )
     return found
 
@@ -321,5 +323,5 @@ def _volume_line(volume: Json) -> str:
         return f"Volume {volume['name']} of {volume['lost']} is recovered from {backup_text(volume)}{hope}."
     return (
         f"Volume {volume['name']} of {volume['lost']} may NOT be recovered: {volume['problem']}. If so, the lost nodes "
-        "stay and the volumes wait, unless you add -e swarm_abandon_volumes=true."
+        f"stay and the volumes wait, unless you add {Action.ABANDON_VOLUMES()}."
     )

@@ -21,6 +21,7 @@ from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, service_summary, update_spec
 from ..resources.patch import labels_of, read
 from ..resources.volumes import path_of
+from ..rules.remedies import Action, verb
 from . import offsite, recovery_plan, restore_plan, volume_changes, volume_recovery
 from .recovery_plan import CONSTRAINTS, is_lost, is_worse
 from .volume_recovery import LostVolume
@@ -128,7 +129,7 @@ class Recovery:
             listed = {node["id"]: node for node in until(ask, self._patience, POLL)}
         except TimedOut as error:
             names = ", ".join(node["hostname"] for node in error.last if not is_lost(node))
-            advice = "A host that runs loses nothing if you remove it with playbooks/remove_node.yml."
+            advice = f"A host that runs loses nothing if you remove it with {Action.REMOVE_HOST()}."
             raise ClientError(f"{names} is not down, so nothing was changed. {advice}") from None
         removed = {
             it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
@@ -177,10 +178,10 @@ class Recovery:
         for volume in volumes.owned_by(self._client, lost["id"]):
             if any(it["NodeID"] == successor["id"] and not it.get("ID") for it in volume["Copies"]):
                 name, host = volume["Name"], successor["hostname"]
+                adopt, recover = verb(f"volume adopt {name} {host} --force"), verb(f"volume recover {lost['id']}")
                 raise ClientError(
-                    f"{host} has data of volume {name}, which may be newer than any backup. Keep it with `swarmctl "
-                    f"volume adopt {name} {host} --force`, or take the backup with `swarmctl volume recover "
-                    f"{lost['id']}`. Then run this again."
+                    f"{host} has data of volume {name}, which may be newer than any backup. Keep it with {adopt}, "
+                    f"or take the backup with {recover}. Then run this again."
                 )
 
     def _without_images(self) -> dict[str, str]:
@@ -291,7 +292,7 @@ class Recovery:
         failed, blocked = volume_changes.await_tasks(self._client, own, self._timeout)
         lines = [f"Volume {it['name']} is on {it['host']}, with {recovery_plan.backup_text(it)}." for it in restored]
         lines += [
-            f"Volume {it['Name']} has no data, and its tasks wait. See `swarmctl volume recover {it['NodeID']}`."
+            f"Volume {it['Name']} has no data, and its tasks wait. See {verb('volume recover ' + it['NodeID'])}."
             for it in waiting
         ]
         lines += recovery_plan.image_lines(imageless)
@@ -304,7 +305,7 @@ class Recovery:
         self.warnings += [*failed, *blocked]
         lines += [f"Service {name} cannot run until you change its constraints." for name in stuck]
         lines += [
-            f"Service {it['name']} has {it['running']} of {it['desired']} tasks; see `swarmctl explain {it['name']}`."
+            f"Service {it['name']} has {it['running']} of {it['desired']} tasks; see {verb('explain ' + it['name'])}."
             for it in short
         ]
         return {
@@ -328,10 +329,10 @@ class Recovery:
             Jobs(self._client, min(STATE_TIMEOUT, self._timeout)).run(STATE, "backups", {})
             lines = ["A new state backup has the present nodes."]
         except ClientError as error:
-            lines = [f"The state has no new backup: {error.reason}. Try again with `swarmctl state backup`."]
+            lines = [f"The state has no new backup: {error.reason}. Try again with {verb('state backup')}."]
         with contextlib.suppress(ClientError):
             if failing := [copy.volume for copy in offsite.read_status(self._client).failing]:
-                lines.append(f"The off-site copy of {', '.join(failing)} is not in step; run `swarmctl offsite sync`.")
+                lines.append(f"The off-site copy of {', '.join(failing)} is not in step; run {verb('offsite sync')}.")
         return lines
 
     def _short_services(self, excused: set[str], seconds: float) -> list[Json]:

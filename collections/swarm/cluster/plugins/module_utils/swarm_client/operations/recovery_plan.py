@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Sequence
 from ..api.answers import Json
 from ..resources.backup_jobs import Backup
 from ..resources.patch import labels_of, read
-from ..rules.remedies import DISASTERS_PAGE
+from ..rules.remedies import DISASTERS_PAGE, Action
 from ..rules.words import age_text, moment_text, parse_stamp
 from .volume_recovery import LostVolume, Way
 
@@ -162,7 +162,7 @@ def with_way_out(entry: Json) -> Json:
     """Add advice for a volume that has a backup, but no host to go to."""
     if not entry["problem"] or not entry["backup"] or entry["node_id"]:
         return entry
-    advice = f"for a new server with the old one's labels, use playbooks/replace_node.yml -e swarm_node={entry['lost']}"
+    advice = f"for a new server with the old one's labels, use {Action.REPLACE_HOST(entry['lost'])}"
     return {**entry, "problem": f"{entry['problem']}; {advice}"}
 
 
@@ -210,12 +210,12 @@ def make_plan(
 def _refusals(volumes: list[Json], services: list[Json]) -> list[str]:
     found = [f"volume {it['name']} cannot be recovered: {it['problem']}" for it in volumes if it["problem"]]
     found += [
-        f"service {it['name']} would start without its {' and '.join(it['data'])}. To keep it from starting, run: "
-        f"docker service scale {it['name']}=0"
+        f"service {it['name']} would start without its {' and '.join(it['data'])}. To keep it from starting, run "
+        + str(Action.DOCKER(f"service scale {it['name']}=0"))
         for it in services
         if it["follows"] and it["data"]
     ]
-    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {DISASTERS_PAGE}."
+    advice = f"To go on without this data, add {Action.ABANDON_VOLUMES()}. See {DISASTERS_PAGE}."
     return [*found, advice] if found else []
 
 

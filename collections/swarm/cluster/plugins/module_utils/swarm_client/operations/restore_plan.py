@@ -15,14 +15,13 @@ from typing import NamedTuple
 
 from ..api.answers import Json
 from ..rules.address_choice import is_address
-from ..rules.remedies import DISASTERS_PAGE
+from ..rules.remedies import DISASTERS_PAGE, Action, verb
 from . import encryption
 from .recovery_plan import backup_text, image_lines
 
 LABEL = "swarm.cluster.restore"
 PAUSED = "paused"
 RESUMED = "resumed"
-TRIAL_OPTION = "-e swarm_restore_trial=true"
 DEFAULT_PORT = 4789
 DEFAULT_CERTIFICATE_SECONDS = 90 * 86400
 
@@ -162,9 +161,9 @@ def unknown_lines(names: Sequence[str]) -> list[str]:
           for it in names),
         "  A deployment starts such a volume EMPTY. To get its data back, deploy with its former backup password, and "
         "run these before clients write to it:",
-        f"    `swarmctl volume backup {name}` and `swarmctl offsite sync`, if its repository is cluster",
-        f"    `swarmctl volume backups {name}`",
-        f"    `swarmctl volume restore {name} ID`, with the newest one that is noted as earlier data",
+        f"    {verb(f'volume backup {name}')} and {verb('offsite sync')}, if its repository is cluster",
+        f"    {verb(f'volume backups {name}')}",
+        f"    {verb(f'volume restore {name} ID')}, with the newest one that is noted as earlier data",
     ]  # fmt: skip
 
 
@@ -175,16 +174,16 @@ def _unmanaged(contents: Json) -> list[tuple[str, list[str]]]:
 def _notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[str]:
     floating = {host["floating"].partition("/")[0] for host in hosts}
     for address in (it for it in contents["Floating"] if it.partition("/")[0] not in floating):
-        yield f"The floating address {address} is not kept. To keep it, add -e swarm_router_address={address}"
+        yield f"The floating address {address} is not kept. To keep it, add {Action.ROUTER_ADDRESS(address)}"
     if contents["Names"] and not any(host["router"] for host in hosts):
         yield "No new host is a router, so no site is served."
     for name in (it for it in contents["Names"] if 0 < it["NotAfter"] < now):
-        yield f"The certificate of {name['Name']} has expired. See `swarmctl route ls` afterwards for its renewal."
+        yield f"The certificate of {name['Name']} has expired. See {verb('route ls')} afterwards for its renewal."
     for host in hosts:
         for subnet in (it for it in contents["Subnets"] if _is_in(host["address"], it)):
             yield f"{host['hostname']} has an address in {subnet}, which a network of the cluster uses too."
     if contents["Autolock"]:
-        yield "Autolock stays on, with the key of the backup's time. `docker swarm unlock-key` shows it afterwards."
+        yield f"Autolock stays on, with the key of the backup's time. {Action.DOCKER('swarm unlock-key')} shows it."
 
 
 def _is_in(address: str, subnet: str) -> bool:
@@ -203,7 +202,7 @@ def _ending(trial: bool) -> list[str]:
 def _alive(signs: list[str]) -> list[str]:
     advice = (
         "A second cluster would mix its backups with those of the first. If that one is lost, switch its hosts off. "
-        f"To try a restore beside it, add {TRIAL_OPTION}"
+        f"To try a restore beside it, add {Action.TRIAL()}"
     )
     return [*(f"the original cluster still runs: {sign}" for sign in signs), advice] if signs else []
 
@@ -211,7 +210,7 @@ def _alive(signs: list[str]) -> list[str]:
 def _losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
     found = [f"volume {it['name']} cannot be restored: {it['problem']}" for it in volumes if it["problem"]]
     found += [f"service {name} would start without its {' and '.join(data)}" for name, data in _unmanaged(contents)]
-    advice = f"To go on without this data, add -e swarm_abandon_volumes=true. See {DISASTERS_PAGE}."
+    advice = f"To go on without this data, add {Action.ABANDON_VOLUMES()}. See {DISASTERS_PAGE}."
     return [*found, advice] if found else []
 
 

@@ -8,6 +8,7 @@ from typing import Any
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.reading import ATTEMPTS
+from ..rules.remedies import Action
 from .patch import read
 
 
@@ -93,7 +94,7 @@ def namesake_warnings(summaries: list[dict]) -> list[str]:
             vote = " It counts as a manager that has failed." if node["role"] == "manager" else ""
             found.append(
                 f"{node['hostname']} has joined as a new node, and its former node {node['id']} is still listed.{vote} "
-                f"Recover its volumes and remove it with playbooks/replace_node.yml -e swarm_node={node['hostname']}"
+                f"Recover its volumes and remove it with {Action.REPLACE_HOST(node['hostname'])}"
             )
     return found
 

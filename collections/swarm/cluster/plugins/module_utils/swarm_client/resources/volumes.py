@@ -55,7 +55,7 @@ def is_leaving(volume: Json) -> bool:
 def summary(client: Client, volume: Json) -> Json:
     """A volume in the format that modules return."""
     backups = client.find(path_of(volume["Name"], "backups"))  # it may have been removed meanwhile
-    health = backups["Health"] if backups else {"State": "none"}
+    health: Json = backups["Health"] if backups else {"State": "none"}
     move, last = volume.get("Move"), health.get("Last") or {}
     proof, offsite = volume.get("Proof") or {}, volume.get("Offsite") or {}
     return {

@@ -22,6 +22,7 @@ class Action(enum.Enum):
     """Each value has the command's wording and Ansible's. `{}` stands for the argument."""
 
     VERB = "`swarm {}`", "`swarmctl {}`"
+    DOCKER = "`swarm docker {}`", "`docker --context swarm {}`"
     SAME_RUN = "this command", "this playbook"
     INSTALL = "`swarm init`", "site.yml"
     UPGRADE = "`swarm upgrade`", "playbooks/upgrade.yml"

@@ -9,6 +9,7 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...resources.patch import labels_of, read
+from ...rules.remedies import Action
 from .images import Builder, BuildFailed
 
 MEMORY_LABEL, UNLIMITED = "swarm.build.memory", "unlimited"
@@ -69,5 +70,5 @@ def _shortage(node: Json, memory: int) -> str:
     origin = f"its label {MEMORY_LABEL}" if MEMORY_LABEL in labels_of(node) else "what it could spare"
     return (
         f"The builds on {host} have reached their memory limit of {memory // 2**20} MiB, which is {origin}. Build with "
-        f"{ELSEWHERE}, or allow more with `docker node update --label-add {MEMORY_LABEL}=SIZE {host}`."
+        f"{ELSEWHERE}, or allow more with {Action.DOCKER(f'node update --label-add {MEMORY_LABEL}=SIZE {host}')}."
     )

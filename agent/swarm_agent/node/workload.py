@@ -140,9 +140,10 @@ class Workload:
             await standard.remove_files(self.worker, self._state_folder)
 
     async def halt(self) -> None:
-        """Stop the router, the backups and the tasks of a removed node. Containers and volumes stay."""
+        """Stop the router, the backups, the proofs and the tasks of a removed node. Containers and volumes stay."""
         self.router.assign(None)
         self.backups.order(BackupOrders())
+        self.proofs.order(ProofOrders())
         await self.worker.halt()
 
     def welcome(self, message: Welcome) -> None:

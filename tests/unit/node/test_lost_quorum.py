@@ -17,6 +17,7 @@ from swarm_agent.model.requests import InitRequest, JoinRequest
 from swarm_agent.node import dismissal, quorum
 from swarm_agent.node.dismissal import DismissalWatch, is_dismissed
 from swarm_agent.node.manager_role import ManagerRole
+from swarm_agent.node.workload import Workload
 from swarm_agent.worker.worker import Worker
 from swarm_cli.cluster.cluster import status
 from swarm_cli.cluster.console import console_for
@@ -246,3 +247,18 @@ async def test_the_modules_steps_bring_the_second_survivor_back_as_a_manager(gro
         assert not acting.warnings and group["h1"].is_manager and group["h2"].is_manager
         with pytest.raises(ClientError, match="has a quorum"):
             await asyncio.to_thread(acting.restore, found["lost"])
+
+
+async def test_a_removed_host_ends_its_running_proof(group, monkeypatch):
+    await group.form(managers=1, workers=1)
+    proof = asyncio.create_task(asyncio.Event().wait())
+    halt = Workload.halt
+
+    async def halt_during_a_proof(workload):
+        workload.proofs._running = ("run", proof)
+        await halt(workload)
+
+    monkeypatch.setattr(Workload, "halt", halt_during_a_proof)
+    await group.remove("h2")
+    await until(lambda: group.ids["h2"] in group.halted)
+    assert proof.cancelling()

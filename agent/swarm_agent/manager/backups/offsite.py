@@ -18,6 +18,7 @@ from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Cluster, Node, Secret
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+import enum
 
 
 def setting(view: Reader) -> Offsite | None:
@@ -54,6 +55,35 @@ def is_behind(state: BackupState) -> bool:
         return False
     # A restored backup counts as one of the volume's series, whichever it came from.
     return all((it.job, it.time) != (last.job, last.time) for it in copy_of(state).snapshots)
+
+
+class Phase(enum.Enum):
+    """Where an off-site copy stands. The first one that applies counts."""
+
+    RUNNING = enum.auto()
+    NO_BACKUP = enum.auto()  # there is nothing to copy yet
+    REQUESTED = enum.auto()  # a user has changed the setting or asked for a sync since the last job began
+    FAILED = enum.auto()  # it waits for the next attempt
+    BEHIND = enum.auto()
+    IN_STEP = enum.auto()
+
+    @property
+    def needs_job_now(self) -> bool:
+        return self in (Phase.REQUESTED, Phase.BEHIND)
+
+
+def phase_of(state: BackupState, wanted: Offsite) -> Phase:
+    """Derive the phase. The leader's next step and the health that users see both follow from it."""
+    copy = copy_of(state)
+    if copy.job is not None:
+        return Phase.RUNNING
+    if state.last is None:
+        return Phase.NO_BACKUP
+    if copy.round != wanted.round:
+        return Phase.REQUESTED
+    if copy.error:
+        return Phase.FAILED
+    return Phase.BEHIND if is_behind(state) else Phase.IN_STEP
 
 
 def order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:

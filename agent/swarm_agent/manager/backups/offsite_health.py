@@ -15,7 +15,7 @@ from swarm_agent.store.view import Reader
 from . import jobs, offsite, offsite_steps
 from .cluster_state import subject
 from .health import GRACE, GRACE_WHILE_RUNNING
-from .offsite import copy_of
+from .offsite import Phase, copy_of, phase_of
 
 UNCHECKED = int(2 * offsite_steps.CHECK_EVERY) * SECOND
 """A copy that no host has looked at for so long counts as late."""
@@ -108,14 +108,13 @@ def _verdict(view: Reader, setting: Offsite, state: BackupState, now: int) -> tu
 
 
 def _is_busy(view: Reader, setting: Offsite, state: BackupState) -> bool:
-    copy = copy_of(state)
-    if copy.job is not None:
+    copy, phase = copy_of(state), phase_of(state, setting)
+    if phase is Phase.RUNNING or phase.needs_job_now:
         return True
     if state.id == STATE and offsite_steps.needs_state_backup(view, state):
         is_running = state.job is not None and state.job.action is not JobAction.COPY
         is_coming = copy.asked != offsite_steps.request_of(view, state) or (bool(state.retry_at) and not state.failures)
         if is_running or is_coming:
             return True
-    if state.last is None:
-        return state.id == STATE and copy.description != offsite_steps.description(view, setting, state)
-    return copy.round != setting.round or (offsite.is_behind(state) and not copy.error)
+    awaits_first_state = phase is Phase.NO_BACKUP and state.id == STATE
+    return awaits_first_state and copy.description != offsite_steps.description(view, setting, state)

@@ -19,7 +19,7 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import jobs, offsite, replication, steps
-from .offsite import copy_of
+from .offsite import Phase, copy_of, phase_of
 
 AT_ONCE = 2  # jobs of volumes; the state's does not wait for them
 RETRY = 300.0  # seconds after a failure
@@ -153,8 +153,8 @@ def _has_passed(since: str, seconds: float, now: str) -> bool:
 
 
 def _is_due(view: Reader, setting: Offsite, state: BackupState, volume: Volume, now: str) -> bool:
-    copy = copy_of(state)
-    if copy.job is not None or _is_read(state) or state.last is None or not can_open(view, state, volume):
+    copy, phase = copy_of(state), phase_of(state, setting)
+    if phase in (Phase.RUNNING, Phase.NO_BACKUP) or _is_read(state) or not can_open(view, state, volume):
         return False
     if state.id == STATE:
         is_backed_up_next = state.job is not None or "" < state.retry_at <= now
@@ -162,11 +162,9 @@ def _is_due(view: Reader, setting: Offsite, state: BackupState, volume: Volume, 
             return False
     elif not _has_turn(view, setting):
         return False
-    if copy.round != setting.round:
-        return True
-    if copy.error:
+    if phase is Phase.FAILED:
         return _has_passed(copy.ended_at, RETRY, now)
-    return offsite.is_behind(state) or _has_passed(copy.checked_at, CHECK_EVERY, now)
+    return phase.needs_job_now or _has_passed(copy.checked_at, CHECK_EVERY, now)
 
 
 def _has_turn(view: Reader, setting: Offsite) -> bool:

@@ -195,7 +195,16 @@ class BackupSearch(Object, frozen=True):
 
 
 class OffsiteCopy(Object, frozen=True):
-    """What the leader knows of one off-site repository. From level 5 on."""
+    """What the leader knows of one off-site repository. From level 5 on.
+
+    The fields record events; `phase_of` in manager/backups/offsite.py derives the phase from them. The invariant:
+
+    - `round` ≤ `job_round` ≤ `Offsite.round`. A user's request is open until a job of its round has ended.
+    - The `job_` fields are set together with `job`, and mean nothing without it.
+    - Only a job's result sets `round`, `ended_at` and `error`, so a cancelled job is due again as it was before.
+      Only a success sets `writer` and `checked_at`.
+    - A job that ends without the backup that it was started for sets `error`. So no job repeats without a pause.
+    """
 
     snapshots: list[Snapshot] = []  # newest first
     held: bool = False  # it has held backups, so its absence is an error

@@ -69,6 +69,7 @@ nav:
       - Teams:
           - how-to/access.md
           - how-to/pipelines.md
+          - how-to/python.md
       - Hosts:
           - how-to/install.md
           - how-to/hosts.md

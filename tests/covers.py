@@ -60,11 +60,11 @@ ROWS = (
     ("P/modules/* L/resources/* U/blob* P/plugin_utils/community_docker.py", "modules community_docker"),
     ("L/compose/*", "compose_reference beside_compose"),
     (
-        "L/deploy/* U/stack* L/*/stack* S/project/deploy.py",
+        "L/deploy/* U/stack* L/*/stack* S/project/deploy.py L/project/* L/public.py",
         "deploy deploy_outcomes kept_folders upgrade_folders",
     ),
     ("*restor* A/*/state* S/*/state* A/*offsite* L/operations/recovery*", "lost_cluster"),
-    ("*upload* L/project/builder* L/deploy/*/build_host.py S/project/building.py", "builders"),
+    ("*upload* L/project/builder* L/deploy/*/build_host.py L/project/building.py", "builders"),
     ("S/project/* S/docker_cli.py S/short_names.py S/stacks.py S/cluster/secret.py", "project_verbs"),
     ("A/access/* A/api/keyed/* S/project/result.py L/*/identity.py L/deploy/*/ancestry.py P/*/origin.py", "pipeline"),
     ("L/transport/* P/inventory/*", "ssh_ways"),

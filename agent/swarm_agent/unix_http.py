@@ -1,4 +1,4 @@
-"""Blocking HTTP on a unix socket, for commands and threads."""
+"""Blocking HTTP on a unix socket, for threads."""
 
 from __future__ import annotations
 

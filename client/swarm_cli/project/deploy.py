@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import os
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -14,23 +13,17 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Project, stack_name_of
-from swarm_client.compose.translation import translate
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import described
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.selection import narrowed
 from swarm_client.deploy.progress import Status
-from swarm_client.deploy.reading import recall_folders
 from swarm_client.deploy.run import Deployment
-from swarm_client.deploy.state import of_stack
-from swarm_client.project.origin import origin_of
-from swarm_client.resources.history import read_history
+from swarm_client.project.building import Building
+from swarm_client.project.preparing import translate_project
 from swarm_client.resources.repositories import limited_to
-from swarm_client.resources.volumes import level_of
 from swarm_client.transport.manager import Manager
 
-from .building import Building, add_build_options
 from .files import read_with_stored
 from .plan_text import address_lines, folder_lines, origin_lines, plan_lines, unread_lines
 from .result import Report, add_json, reported
@@ -45,7 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = partial(parser.add_argument, action="store_true")
     add("--dry-run", help="print the plan and change nothing")
     add("--no-deps", help="leave what the named services depend on as it is, even if the files change it")
-    add_build_options(parser)
+    _add_build_options(parser)
     add("--pull", help="use the newest build of each tag, also for base images")
     add("--prune", "--remove-orphans", help="remove services that the files lack")
     add("--no-registry-auth", help="do not give your Docker logins to the cluster")
@@ -61,12 +54,26 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(interrupted="Updates that have begun go on; run the command again to finish the deployment.")
 
 
+def _add_build_options(parser: argparse.ArgumentParser) -> None:
+    either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
+    either("--build", help="build images even if their files have not changed")
+    either("--no-build", help="send the images that this machine's engine has under the services' image names")
+    parser.add_argument(
+        "--builder",
+        metavar="local|HOST",
+        help="build with this machine's engine, or on that host (default: on the manager; local for an access key)",
+    )
+
+
 def deploy(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Build and deploy a Compose project, and wait until it runs.
 
     With names, it changes only those services. It refuses if one that they depend on would change too.
     """
-    with reported(options, output) as report, contextlib.closing(Building(session)) as building:
+    with (
+        reported(options, output) as report,
+        contextlib.closing(Building(lambda: session.manager, output, options.builder, options.no_build)) as building,
+    ):
         _deploy(session, options, output, report, building)
 
 
@@ -101,7 +108,7 @@ def _show_losses(session: Session, stack: str) -> None:
     try:
         report = session.client.get("/swarm-agent/v1/losses", stack=stack)
     except ClientError as error:
-        if getattr(error, "status", 0) != 404:  # agents before 0.6
+        if error.status != 404:  # agents before 0.6
             session.output.warn([f"cannot tell what the loss of a host would cost: {error}"])
         return
     sentences = [f"{report['Summary']}."]
@@ -119,31 +126,9 @@ def _read(session: Session, building: Building) -> tuple[Desired, Json]:
     findings = Findings()
     try:
         project = read_with_stored(session, findings)
-        found = translate(project, partial(recall_folders, session.client, project.name))
-        _check_linked_name(session, project)
-        found = building.translated(found, project.name)
-        desired = Desired(project.name, contents=found.contents, **found.desired)
-        return desired, origin_of(project, found.builds.values())
+        return translate_project(session.client, project, building)
     finally:
         session.output.warn(findings.warnings)
-
-
-def _check_linked_name(session: Session, project: Project) -> None:
-    """A link gives the folder a second name. A second stack under it would begin without the data of the first."""
-    folder = project.request.folder
-    linked, real = (stack_name_of(os.path.basename(path)) for path in (folder, os.path.realpath(folder)))
-    if project.request.name or project.document.has("name") or real in ("", linked):
-        return
-    if _exists(session, real) and not _exists(session, linked):
-        raise ClientError(
-            f"the link {folder} names the stack {linked}, but the cluster has stack {real}, which is the folder's own "
-            f"name. Choose one with --project-name, or set name in the compose file."
-        )
-
-
-def _exists(session: Session, stack: str) -> bool:
-    client = session.client
-    return bool(client.get("/services", filters=of_stack(stack)) or read_history(client, stack, level_of(client)))
 
 
 def _options(options: argparse.Namespace, origin: Json) -> Options:

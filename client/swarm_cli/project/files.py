@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 import sys
 from dataclasses import replace
+from functools import partial
 
 from swarm_cli.session import Session
-from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.compose.finding import Recall, completed, working_folder
 from swarm_client.compose.nodes import ComposeError, Findings, Node
 from swarm_client.compose.project import Project, load, outline
 from swarm_client.compose.request import Request, read_local
-from swarm_client.resources.stack_variables import list_variables, read_variables
+from swarm_client.project.preparing import check_project_name, load_with_stored
 
 _STDIN = {"-", "/dev/stdin", "/dev/fd/0"}
 
@@ -38,8 +37,7 @@ def read_file(options: argparse.Namespace, path: str) -> bytes:
 
 
 def _request(options: argparse.Namespace, findings: Findings, recall: Recall | None = None) -> Request:
-    if not re.fullmatch(r"([a-z0-9][a-z0-9_-]*)?", options.project_name or ""):
-        raise ComposeError("a project's name may have only lower-case letters, digits, hyphens and underscores")
+    check_project_name(options.project_name or "")
     if sum(not _STDIN.isdisjoint(paths) for paths in (options.files, *([it] for it in options.env_files))) > 1:
         raise ComposeError("standard input can be only one of the files")
     folder = _absolute(options.project_directory) if options.project_directory else ""
@@ -65,31 +63,7 @@ def read_project(options: argparse.Namespace, findings: Findings) -> Project:
 
 def read_with_stored(session: Session, findings: Findings) -> Project:
     """The whole project, with the variables that the cluster keeps for its stack. Raises ClientError too."""
-    try:
-        request = _request(session.options, findings, lambda stack: read_variables(session.client, stack))
-    except ClientError as failure:
-        if isinstance(failure, ApiError) and failure.status == 403:  # a key's role or stack; no variable would help
-            raise
-        try:
-            read_project(session.options, findings)
-        except ComposeError as error:
-            raise ComposeError(f"{error}\nThe cluster's variables were not read: {failure}") from None
-        raise
-    project = load(request, findings)
-    unset = {it["name"] for it in findings.blanks if not it["default"]} - request.variables.keys()
-    if unset and not request.stored:
-        findings.warnings += _stored_elsewhere(session, project.name, unset)
-    return project
-
-
-def _stored_elsewhere(session: Session, stack: str, unset: set[str]) -> list[str]:
-    """The folder may have another name here, or the stack's name may come from a `.env` that this machine lacks."""
-    others = ", ".join(dict.fromkeys(it["Stack"] for it in list_variables(session.client) if it["Name"] in unset))
-    text = (
-        f"stack {stack} has no stored variables, but some that it lacks are stored for {others}. If you mean that "
-        f"stack, name it with --project-name. To copy them, use `swarm env import --from STACK`."
-    )
-    return [text] if others else []
+    return load_with_stored(lambda: session.client, partial(_request, session.options, findings), findings)
 
 
 def project_folder(options: argparse.Namespace) -> str:

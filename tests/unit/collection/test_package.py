@@ -100,3 +100,11 @@ def test_a_damaged_archive_is_refused(tree: Path) -> None:
     finally:
         archive.write_bytes(whole)
     assert refused.returncode != 0 and "Install the collection again" in refused.stderr
+
+
+def test_the_agents_archive_has_all_that_its_programs_import(tree: Path, tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", json.loads(agent_for(tree, VERSION).stdout)["archive"], "-C", tmp_path], check=True)
+    for name in ("swarm-agent", "swarmctl"):
+        program = f"import importlib.metadata as m; m.distribution('swarm-agent').entry_points['{name}'].load()()"
+        printed = subprocess.check_output([sys.executable, "-ES", "-c", program, "--help"], cwd=tmp_path, text=True)
+        assert printed.startswith(f"usage: {name}")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import runpy
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -61,3 +63,27 @@ def test_the_wheel_builds_the_same_agent_as_the_checkout_and_caches_it_elsewhere
         path.read_bytes() for path in ours["sources"]().values()
     ]
     assert (ours["default_cache"](), theirs["default_cache"]()) == (ROOT / ".cache", tmp_path / "swarm-cluster")
+
+
+def test_the_wheels_library_needs_only_pyyaml(installed, tmp_path):
+    shutil.copytree(installed.parents[2] / "swarm_client", tmp_path / "swarm_client")
+    (tmp_path / "yaml").symlink_to(Path(yaml.__file__).parent)
+    program = "from swarm_client import *; print(connect.__name__)"
+    assert subprocess.check_output([sys.executable, "-ES", "-c", program], cwd=tmp_path, text=True) == "connect\n"
+
+
+def test_a_collection_from_a_git_url_has_the_library(tmp_path):
+    """ansible-galaxy omits a link that leaves the collection's folder."""
+    repository, ignored = tmp_path / "repository", shutil.ignore_patterns("__pycache__")
+    for folder in ("collections", "client"):
+        shutil.copytree(ROOT / folder, repository / folder, symlinks=True, ignore=ignored)
+    commit = "git init -q && git add . && git -c user.name=test -c user.email=test@example.com commit -qm test"
+    subprocess.run(commit, shell=True, cwd=repository, check=True)
+    url = f"git+file://{repository}#/collections/swarm/cluster"
+    command = [sys.executable, "-m", "ansible", "galaxy", "collection", "install", "--force", "-p", tmp_path, url]
+    subprocess.run(
+        command, cwd=tmp_path, env={**os.environ, "ANSIBLE_HOME": str(tmp_path)}, capture_output=True, check=True
+    )
+    shutil.rmtree(repository)
+    library = tmp_path / "ansible_collections/swarm/cluster/plugins/module_utils/swarm_client"
+    assert code_in(library) == code_in(ROOT / "client/swarm_client") != set()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import enum
 import hmac
 import random
 
@@ -18,7 +19,6 @@ from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Cluster, Node, Secret
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-import enum
 
 
 def setting(view: Reader) -> Offsite | None:

@@ -1,1 +1,17 @@
-"""The client library of the cluster. The command `swarm`, `swarmctl` and the Ansible modules all call it."""
+"""The client library of the cluster. The command `swarm`, `swarmctl` and the Ansible modules all call it.
+
+Only the names in `__all__` are promised (docs/how-to/python.md). They load on first use: Ansible sends a host every
+file that a module imports, and the agent needs only `rules`.
+"""
+
+from __future__ import annotations
+
+import importlib
+
+__all__ = ["ClientError", "Cluster", "Result", "connect"]  # pylint: disable=undefined-all-variable
+
+
+def __getattr__(name: str) -> object:
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(importlib.import_module(".public", __name__), name)

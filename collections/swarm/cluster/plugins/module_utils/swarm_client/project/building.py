@@ -1,47 +1,50 @@
-"""The builds of `swarm deploy`: on the manager, on another host, or on this machine."""
+"""The builds of a deployment: on the manager, on another host, or on this machine."""
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import os
 import subprocess
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import IO
+from typing import IO, Protocol
 
-from swarm_cli.output import Output
-from swarm_cli.session import Session
-from swarm_client.api.errors import ClientError, Kind
-from swarm_client.compose.builds import Build
-from swarm_client.compose.translation import Translation
-from swarm_client.deploy.data.project_folders import shown
-from swarm_client.deploy.desired import LOCAL, Desired, Options
-from swarm_client.deploy.image.build_host import socket_of_host
-from swarm_client.deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
-from swarm_client.deploy.image.uploading import layers_present, upload
-from swarm_client.project.builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
-from swarm_client.project.builder_taken import with_taken_images
-from swarm_client.rules.words import size_text
+from ..api.errors import ClientError, Kind
+from ..compose.builds import Build
+from ..compose.translation import Translation
+from ..deploy.data.project_folders import shown
+from ..deploy.desired import LOCAL, Desired, Options
+from ..deploy.image.build_host import socket_of_host
+from ..deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
+from ..deploy.image.uploading import layers_present, upload
+from ..rules.words import size_text
+from ..transport.manager import Manager
+from .builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
+from .builder_taken import with_taken_images
 
 
-def add_build_options(parser: argparse.ArgumentParser) -> None:
-    either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
-    either("--build", help="build images even if their files have not changed")
-    either("--no-build", help="send the images that this machine's engine has under the services' image names")
-    parser.add_argument(
-        "--builder",
-        metavar="local|HOST",
-        help="build with this machine's engine, or on that host (default: on the manager; local for an access key)",
-    )
+class BuildLog(Protocol):
+    """Shows builds. A terminal gets the builder's output as it comes, and any other log only after a failure."""
+
+    @property
+    def is_terminal(self) -> bool: ...
+
+    def heading(self, text: str, /) -> None: ...
+
+    def line(self, text: str, /) -> None: ...
+
+    def relay(self, piece: bytes, /) -> None: ...
 
 
 class Building:
     """Call `translated` and `start` before the deployment, and `close` after it. The methods raise ClientError."""
 
-    def __init__(self, session: Session) -> None:
-        self._session, self._output = session, session.output
-        self._no_build, self._builder = session.options.no_build, session.options.builder
+    def __init__(
+        self, find_manager: Callable[[], Manager], output: BuildLog, builder: str | None, no_build: bool
+    ) -> None:
+        self._find_manager, self._output = find_manager, output
+        self._no_build, self._builder = no_build, builder
         self._builds: dict[str, Build] = {}
         self._desired, self._options = Desired(""), Options()
         self._relay = contextlib.ExitStack()
@@ -52,7 +55,7 @@ class Building:
 
     @cached_property
     def _engine(self) -> LocalEngine:
-        return LocalEngine([endpoint.url for endpoint in self._session.manager.target.endpoints])
+        return LocalEngine([endpoint.url for endpoint in self._find_manager().target.endpoints])
 
     def translated(self, found: Translation, stack: str) -> Translation:
         """The project as it is to be deployed."""
@@ -61,7 +64,7 @@ class Building:
 
     def start(self, desired: Desired, options: Options) -> Options:
         """Returns the options with the builder."""
-        manager, path = self._session.manager, ""
+        manager, path = self._find_manager(), ""
         uses_key = manager.uses_key
         if uses_key and self._builder not in (None, LOCAL):
             raise ClientError("an access key builds on this machine; leave out --builder")
@@ -86,7 +89,7 @@ class Building:
             self._send(digest)
             return ""
         build, path = self._builds[digest], self._options.builder_socket
-        engine = [f"--host=unix://{path}"] if path else self._session.manager.docker_options()
+        engine = [f"--host=unix://{path}"] if path else self._find_manager().docker_options()
         environment = {**without_endpoint(), **build.environment, **BUILD_ENVIRONMENT}
         with packed(subject, build) as archive:
             return self._run(subject, ["docker", *engine, *arguments], archive, environment, not recipe["folder"])
@@ -97,7 +100,7 @@ class Building:
 
     def _send(self, digest: str) -> None:
         try:
-            self._upload(digest, partial(layers_present, self._session.client, self._desired.name))
+            self._upload(digest, partial(layers_present, self._find_manager().client, self._desired.name))
         except ClientError as error:
             if error.kind != Kind.NEEDS_ALL_LAYERS:
                 raise
@@ -105,7 +108,7 @@ class Building:
 
     def _upload(self, digest: str, present: Present) -> None:
         with self._local.upload(digest, present) as file:
-            upload(self._session.manager.socket, self._desired.name, digest, file)
+            upload(self._find_manager().socket, self._desired.name, digest, file)
             self._output.line(f"Sent {size_text(file.tell())}.")
 
     def _run(
@@ -124,7 +127,7 @@ class Building:
 
 
 def _relayed(
-    command: list[str], stdin: IO[bytes], environment: dict[str, str], output: Output, is_shown: bool
+    command: list[str], stdin: IO[bytes], environment: dict[str, str], output: BuildLog, is_shown: bool
 ) -> tuple[int, str]:
     """Return a command's exit code and output. A terminal shows it at once, and BuildKit draws on standard error.
     A log gets it only if the command does not succeed."""

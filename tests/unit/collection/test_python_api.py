@@ -1,0 +1,91 @@
+"""The names that docs/how-to/python.md promises, against the agent's API."""
+
+import asyncio
+import re
+
+import pytest
+
+import swarm_client
+from swarm_agent.model.objects import Service
+from tests.support.checked_out import ROOT
+
+PROJECT = """
+services:
+  web:
+    image: web:1
+    environment: {VERSION: "${VERSION}"}
+    deploy: {replicas: 0}
+"""
+
+
+@pytest.fixture(autouse=True)
+def without_spares(monkeypatch):
+    monkeypatch.setattr("swarm_client.deploy.run.await_spares", lambda *_: [])  # no leader copies images here
+
+
+@pytest.fixture
+def shop(tmp_path):
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop" / "compose.yaml").write_text(PROJECT)
+    return tmp_path / "shop"
+
+
+@pytest.fixture
+def deploy(upgraded):
+    def run(folder, **options):
+        with swarm_client.connect(f"unix://{upgraded.path}") as cluster:
+            return cluster.deploy(folder, **options)
+
+    return lambda folder, **options: asyncio.to_thread(run, folder, **options)
+
+
+def deployed(door):
+    return {it.spec.name: it.spec.task_template.container_spec.env for it in door.store.view().all(Service)}
+
+
+async def test_the_manuals_program_deploys_and_then_changes_nothing(upgraded, shop, monkeypatch, capsys):
+    [program] = re.findall(r"```python\n(.*?)```", (ROOT / "docs/how-to/python.md").read_text(), re.S)
+    monkeypatch.setenv("SWARM_HOST", f"unix://{upgraded.path}")
+    monkeypatch.chdir(shop.parent)
+    for expected in ("shop changed\n", "shop is unchanged\n"):
+        await asyncio.to_thread(exec, program, {})
+        assert capsys.readouterr().out == expected
+    assert deployed(upgraded) == {"shop_web": ["VERSION=1.4"]}
+
+
+async def test_a_dry_run_warns_and_changes_nothing(upgraded, shop, deploy, monkeypatch):
+    monkeypatch.delenv("VERSION", raising=False)
+    result = await deploy(shop, name="staging", dry_run=True)
+    assert (result.stack, result.changed, deployed(upgraded)) == ("staging", True, {})
+    assert any("VERSION" in text for text in result.warnings)
+
+
+async def test_prune_removes_what_the_named_files_lack(upgraded, shop, deploy):
+    (shop / "next.yaml").write_text(PROJECT.replace("  web:", "  api:"))
+    await deploy(shop, variables={"VERSION": "1"})
+    await deploy(shop, variables={"VERSION": "2"}, files=["next.yaml"], prune=True)
+    assert deployed(upgraded) == {"shop_api": ["VERSION=2"]}
+
+
+@pytest.mark.parametrize(
+    ("below", "options", "cause"),
+    [
+        ("typo", {}, "there is no compose.yaml"),
+        ("", {"name": ""}, "name is empty"),
+        ("", {"name": "Shop"}, "lower-case"),
+        ("", {"files": "compose.yaml"}, "must be a list"),
+        ("", {"files": ["missing.yaml"]}, "cannot read"),
+        ("", {"variables": {"VERSION": None}}, "must be strings: VERSION"),
+        ("", {"timeout": 0}, "timeout"),
+    ],
+)
+async def test_a_mistake_is_a_client_error_and_deploys_nothing(upgraded, shop, deploy, below, options, cause):
+    with pytest.raises(swarm_client.ClientError, match=cause):
+        await deploy(shop / below, **options)
+    assert deployed(upgraded) == {}
+
+
+@pytest.mark.parametrize("argument", ["host", "cluster"])
+def test_an_empty_target_does_not_mean_the_default_cluster(argument):
+    with pytest.raises(swarm_client.ClientError, match=f"{argument} is empty"), swarm_client.connect(**{argument: ""}):
+        pass

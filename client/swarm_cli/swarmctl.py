@@ -12,7 +12,7 @@ from rich.console import Console
 
 from swarm_agent import __version__
 from swarm_client.api.client import SOCKET, Client
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, Unreachable
 from swarm_client.rules.remedies import advise_commands
 
 from .cluster import (
@@ -75,6 +75,8 @@ def main(argv: list[str] | None = None) -> None:
     arguments = parser.parse_args(argv)
     try:
         execute(open_client(arguments.socket), arguments, console_for(sys.stdout))
+    except Unreachable:
+        sys.exit(f"swarmctl: no agent at {arguments.socket}; see: systemctl status swarm-agent")
     except ClientError as error:
         advised = re.findall(r"(?<!docker )\bswarm (\w+)", error.text)
         hint = f"\n{OWN_NAME}" if verbs_of(parser).keys() & advised else ""

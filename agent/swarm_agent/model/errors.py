@@ -209,14 +209,6 @@ def message_of(body: bytes) -> str:
         return body.decode("utf-8", "replace")[:500]
 
 
-def field_of(body: bytes, name: str) -> str:
-    """A field of `ClusterError.answer` in an error response; "" if it has none."""
-    try:
-        return str(msgspec.json.decode(body)[name])
-    except (msgspec.MsgspecError, KeyError, TypeError):
-        return ""
-
-
 def leave_warning(reachable: int, unreachable: int) -> str:
     """Swarm's warning for a manager that leaves without --force.
 

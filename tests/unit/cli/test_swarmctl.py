@@ -146,11 +146,14 @@ def test_rebalance_says_what_moves_and_what_does_not(agent, capsys):
     assert "left alone: db: its tasks keep data" in printed
 
 
-@pytest.mark.parametrize(("word", "labels"), [("on", {"a": "b", "swarm.rebalance": "auto"}), ("off", {"a": "b"})])
-def test_auto_changes_only_the_rebalance_label(agent, word, labels):
+@pytest.mark.parametrize(
+    ("word", "before", "after"), [("on", {}, {"swarm.rebalance": "auto"}), ("off", {"swarm.rebalance": "auto"}, {})]
+)
+def test_auto_changes_only_the_rebalance_label(agent, monkeypatch, word, before, after):
     POSTED.clear()
+    monkeypatch.setitem(ANSWERS["/swarm"]["Spec"], "Labels", {"a": "b", **before})
     main(["--socket", str(agent), "rebalance", "--auto", word])
-    assert [("/swarm/update?version=7", {"Name": "default", "Labels": labels, "Raft": {"X": 1}})] == POSTED
+    assert [("/swarm/update?version=7", {"Name": "default", "Labels": {"a": "b", **after}, "Raft": {"X": 1}})] == POSTED
 
 
 def test_auto_cannot_be_combined_with_a_service(agent):

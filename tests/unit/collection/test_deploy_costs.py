@@ -52,7 +52,7 @@ def note(event, arguments):
         requests.append(arguments[1].decode().partition(" HTTP/")[0])
     elif event == "subprocess.Popen":
         programs.append(" ".join(arguments[1]))
-from swarm_client.deploy import lock
+from swarm_client.deploy.rollout import lock
 lock.RENEWAL = 600  # a slow machine must not add requests
 sys.addaudithook(note)
 from swarm_cli.main import main

@@ -96,4 +96,4 @@ tests:
           - exp_labels: {severity: warning, service: shop}
             exp_annotations:
               summary: 10% of the requests to shop fail
-              description: They get a status from 500 to 599. See `docker service logs shop`.
+              description: They get a status from 500 to 599. See `swarm docker service logs shop`.

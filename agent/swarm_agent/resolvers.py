@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.model.network.addresses import is_address
+from swarm_client.rules.address_choice import is_address
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 RESOLVED_CONF = Path("/run/systemd/resolve/resolv.conf")  # the servers behind systemd-resolved's 127.0.0.53

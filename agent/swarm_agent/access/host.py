@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping
 from urllib.parse import quote
 
 from swarm_agent.model.network import encryption
-from swarm_agent.model.network.addresses import is_address
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service import extensions, tmpfs
 from swarm_agent.model.specs import Driver, GenericResource, IPAMOptions, Mount, Privileges, Ulimit
+from swarm_client.rules.address_choice import is_address
 
 from .ownership import Checked, is_predictable
 from .privileges import Privilege, never, plain_capability, plain_path

@@ -19,7 +19,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from swarm_agent.model.network.addresses import is_address
+from swarm_client.rules.address_choice import is_address
 
 WIRE_VERSION = 1
 NEVER = 2**63 - 1  # a timestamp later than any real one

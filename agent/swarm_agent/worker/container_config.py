@@ -17,7 +17,7 @@ import msgspec
 
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import specs
-from swarm_agent.model.network.addresses import ip_of, is_address, mac_of
+from swarm_agent.model.network.addresses import ip_of, mac_of
 from swarm_agent.model.network.rows import attachment_configs
 from swarm_agent.model.objects import NetworkAttachment, Task
 from swarm_agent.model.service import tmpfs
@@ -25,6 +25,7 @@ from swarm_agent.model.service.extensions import task_options
 from swarm_agent.model.service.runs import RUN_OF
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.kept_folders import cleaned
+from swarm_client.rules.address_choice import is_address
 
 TASK_LABEL = "com.docker.swarm.task"
 TASK_ID_LABEL = "com.docker.swarm.task.id"

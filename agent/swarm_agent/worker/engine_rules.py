@@ -11,13 +11,13 @@ import signal
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from swarm_agent.model.network.addresses import is_address
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import task_options
 from swarm_agent.model.specs import ContainerSpec, Limits, TaskSpec
 from swarm_agent.model.volume.kept_folders import cleaned
 from swarm_agent.model.volume.volume_labels import local_mounts
+from swarm_client.rules.address_choice import is_address
 
 from . import templates
 from .gotemplate import TemplateError

@@ -13,13 +13,14 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.operations.diagnosis import ProblemList, read_problems
 from swarm_client.resources.cluster import set_labels
 from swarm_client.rules.words import counted
 
 from . import quorum
 from .encryption import show_encryption
 from .losses import show_losses
-from .problems import ERROR, WARNING, ProblemList, read_problems, require_none, show_problems
+from .problems import ERROR, WARNING, require_none, show_problems
 from .task_counts import running_counts
 
 NODES = 20  # maximum number of nodes that `explain` shows

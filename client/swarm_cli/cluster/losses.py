@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from rich.console import Console
 
-from swarm_client.api.client import Client, join_path
-from swarm_client.api.errors import ClientError, Kind
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+from swarm_client.operations.diagnosis import predict_loss
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import one_line
 
 _STYLES = {"bad": "red", "warning": "yellow", "ok": ""}
 _LONGEST = 2000
-PATH = "/swarm-agent/v1/losses"
 ALL = "all"
 
 
 def show_losses(client: Client, console: Console, hosts: list[str], as_json: bool) -> None:
     """Without hosts, show each that is up."""
-    report = _ask(client, hosts)
+    if hosts != [ALL] and ALL in hosts and not _named_all(client):
+        raise ClientError("`all` stands for every host, so name no other with it")
+    report = predict_loss(client, hosts, of_all=hosts == [ALL])
     if as_json:
         console.print_json(data=report)
         return
@@ -41,22 +41,6 @@ def show_losses(client: Client, console: Console, hosts: list[str], as_json: boo
             console.print(f"  {one_line(command, _LONGEST)}")
     for node_id in _named_all(client) if hosts == [ALL] else ():
         console.print(f"For the host that is named all, run `swarm explain --lose {node_id}`.")
-
-
-def _ask(client: Client, hosts: list[str]) -> Any:
-    if hosts != [ALL] and len(hosts) < 2:
-        return client.get(join_path(PATH, hosts[0]) if any(hosts) else PATH)
-    if hosts != [ALL] and ALL in hosts and not _named_all(client):
-        raise ClientError("`all` stands for every host, so name no other with it")
-    query = {"all": "1"} if hosts == [ALL] else {"nodes": ",".join(hosts)}
-    try:
-        return client.get("/swarm-agent/v1/joint-loss", **query)
-    except ClientError as error:
-        if error.kind == Kind.UNKNOWN_ROUTE:
-            raise ClientError(
-                "this manager predicts the loss of only one host at a time", remedy="upgrade it to 0.7"
-            ) from None
-        raise
 
 
 def _named_all(client: Client) -> list[str]:

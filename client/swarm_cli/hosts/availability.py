@@ -16,10 +16,10 @@ from difflib import get_close_matches
 from swarm_cli.output import Output
 from swarm_client.api.answers import Json
 from swarm_client.api.client import SOCKET, Client
-from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.api.reading import ATTEMPTS, Access
+from swarm_client.api.errors import ClientError
+from swarm_client.api.reading import Access
 from swarm_client.operations import availability, readiness, volume_changes
-from swarm_client.resources.cluster import named_node, node_summary
+from swarm_client.resources.cluster import named_node, node_summary, update_spec
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.manager import PATIENCE, connect
@@ -172,7 +172,9 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
         availability.restarting_volumes(client, node, wanted),
     )
     with _step(operation, "Set the availability", warnings):
-        _update(client, node_id, wanted, settings.drop_writes, warnings)
+        if wanted == "drain":
+            availability.check_drain(client, node, settings.drop_writes, warnings)
+        update_spec(client, f"/nodes/{node_id}", lambda spec: {**spec, "Availability": wanted})
     # Other hosts may be down. An activation does not wait for services, which may be broken for other reasons.
     is_drain = wanted == "drain"
     checks = {"nodes": [] if is_drain else [node_id], "managers": False, "services": is_drain, "drained_slots": True}
@@ -194,22 +196,6 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
         with _step(operation, "Wait until load balancers have noticed", warnings):
             time.sleep(settings.notice)
     return hostname
-
-
-def _update(client: Client, node_id: str, wanted: str, drop_writes: bool, warnings: list[str]) -> None:
-    for attempt in range(1, ATTEMPTS + 1):
-        node = client.get(f"/nodes/{node_id}")
-        if wanted == "drain":
-            availability.check_drain(client, node, drop_writes, warnings)
-        if node_summary(node)["availability"] == wanted:
-            return
-        try:
-            spec = dict(node["Spec"], Availability=wanted)
-            client.post(f"/nodes/{node_id}/update", spec, version=node["Version"]["Index"])
-            return
-        except ApiError as error:
-            if not error.conflict or attempt == ATTEMPTS:
-                raise
 
 
 @contextlib.contextmanager

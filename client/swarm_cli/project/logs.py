@@ -95,9 +95,7 @@ class _Log:
                     yield stamp, self.name, line[31 if stamp else 0 :].decode(errors="replace").rstrip("\r")
             self.problem, self.is_over = "", was_over
         except ClientError as error:
-            self.problem = (
-                "" if getattr(error, "status", 0) == 404 else f"the log of {self.name} is incomplete: {error.reason}"
-            )
+            self.problem = "" if error.status == 404 else f"the log of {self.name} is incomplete: {error.reason}"
 
 
 def _incomplete(message: bytes) -> ClientError:

@@ -136,5 +136,5 @@ class _Job:
         try:
             self.client.delete(f"/services/{self.id}")
         except ClientError as error:
-            if getattr(error, "status", 0) != 404:
+            if error.status != 404:
                 self.output.warn(["cannot remove the task now; the cluster does so in a minute"])

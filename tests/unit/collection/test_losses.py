@@ -44,7 +44,7 @@ async def test_a_single_server_gets_one_hint(shop, monkeypatch):  # noqa: F811
 
 async def test_an_older_manager_is_not_asked_about_one_host_instead(shop, module, monkeypatch):  # noqa: F811
     monkeypatch.setitem(CALLS, ("GET", "/swarm-agent/v1/joint-loss"), ApiCall(on_manager=""))  # answers 404
-    assert "only one host at a time" in await shop("explain --lose all", code=1)
+    assert "too old for this prediction" in await shop("explain --lose all", code=1)
     assert "too old" in (await module("swarm_loss_info", all_nodes=True))["msg"]
 
 

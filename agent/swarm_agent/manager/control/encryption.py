@@ -12,12 +12,13 @@ from msgspec.structs import replace
 from swarm_agent.model.base import api_name
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT
-from swarm_agent.model.network.encryption import LABEL, OFF, ON, can_encrypt, is_public, wants_encryption
+from swarm_agent.model.network.encryption import LABEL, OFF, ON, can_encrypt, wants_encryption
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.encryption_stages import EncryptionStage, HostEncryption
 from swarm_agent.model.report.host_use import MEMBER
 from swarm_agent.model.specs import SwarmSpec
 from swarm_agent.store.view import Reader
+from swarm_client.rules.address_choice import is_public
 
 log = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.predicates import has_ended
-from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
+from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
 from swarm_agent.model.network.rows import PeerRow, row_of_task
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, Version
 from swarm_agent.model.session import Assignments, DataPath, ManagerPeer, ToNode, Welcome
@@ -30,6 +30,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
 from swarm_agent.pki.row_signatures import public_key, sign, sign_member
 from swarm_agent.store.view import Reader
+from swarm_client.rules.address_choice import is_address
 
 from .liveness import BEATS_PER_PERIOD
 

@@ -30,15 +30,6 @@ def is_ipv4(text: str) -> bool:
     return True
 
 
-def is_address(text: str) -> bool:
-    """Whether this is an address of either family, without prefix length."""
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
-
-
 def reserved_range(subnet: ipaddress.IPv4Network) -> ipaddress.IPv4Network:
     """The last four addresses of a cluster network. Engines give them to containers that have no address, so managers
     must not assign them. A subnet with fewer than 16 addresses is reserved entirely."""

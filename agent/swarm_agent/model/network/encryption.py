@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -19,14 +18,6 @@ WIREGUARD = PluginDescription(type="Network", name="wireguard")
 def wants_encryption(labels: Mapping[str, str]) -> bool:
     """Whether a cluster with these labels must encrypt all traffic between its hosts."""
     return labels.get(LABEL) == ON
-
-
-def is_public(address: str) -> bool:
-    """Whether this is an address of the internet. A text that is no address is not."""
-    try:
-        return ipaddress.ip_address(address).is_global
-    except ValueError:
-        return False
 
 
 def is_encrypted(network: Network) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 
 LOCKED_BLOCK = b"-----BEGIN LOCKED KEY-----"
 KEY_PREFIX = "SWMKEY-1-"
@@ -58,7 +58,7 @@ def unlock(client: Client, key: str) -> None:
     try:
         client.post("/swarm/unlock", {"UnlockKey": key})
     except ClientError as error:
-        if isinstance(error, ApiError) and error.status == NOT_LOCKED:
+        if error.status == NOT_LOCKED:
             return
         raise UnlockError(
             f"This manager is locked, and unlocking it failed: {error}. Check swarm_unlock_key, or run this on the "

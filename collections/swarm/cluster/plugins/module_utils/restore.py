@@ -31,7 +31,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
     Progress,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import JobFailed, Jobs
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import (
+    STATE,
+    JobFailed,
+    Jobs,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     node_summary,
     set_labels,
@@ -39,7 +43,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE, verb
 
 OFFSITE = "/swarm-agent/v1/offsite"
-STATE = "_state"
 # restic's errors are worded for a running cluster, which has these things in secrets.
 
 

@@ -49,9 +49,7 @@ access_keys:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ApiError,
     ClientError,
-    Unreachable,
 )
 
 
@@ -60,7 +58,7 @@ def main() -> None:
     try:
         keys = Client(module.params["socket"], module.params["timeout"]).get("/swarm-agent/v1/access-keys")
     except ClientError as error:
-        if not (module.check_mode and isinstance(error, (ApiError, Unreachable)) and error.no_cluster):
+        if not (module.check_mode and error.no_cluster):
             module.fail_json(msg=str(error))
         keys = []
     module.exit_json(changed=False, access_keys=keys)

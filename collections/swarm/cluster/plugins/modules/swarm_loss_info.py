@@ -68,11 +68,13 @@ losses:
 """
 
 from typing import Any
-from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError, Kind
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.diagnosis import (
+    predict_loss,
+)
 
 FIELDS = ("Kind", "Name", "Severity", "Text", "Remedy")
 
@@ -81,16 +83,7 @@ def ask(client: Client, nodes: list[str] | None, all_nodes: bool) -> Any:
     """The manager's report. Raises ClientError."""
     if nodes is not None and (all_nodes or not nodes or not all(nodes)):
         raise ClientError("nodes must name at least one node, and does not go with all_nodes")
-    try:
-        if all_nodes:
-            return client.get("/swarm-agent/v1/joint-loss", all=1)
-        if nodes and len(nodes) > 1:
-            return client.get("/swarm-agent/v1/joint-loss", nodes=",".join(nodes))
-        return client.get(f"/swarm-agent/v1/losses/{quote(nodes[0], safe='')}" if nodes else "/swarm-agent/v1/losses")
-    except ApiError as error:
-        if error.kind == Kind.UNKNOWN_ROUTE:
-            raise ClientError("this manager's agent is too old for this prediction; upgrade it to 0.7") from None
-        raise
+    return predict_loss(client, nodes or [], of_all=all_nodes)
 
 
 def loss_of(entry: dict[str, Any]) -> dict[str, Any]:

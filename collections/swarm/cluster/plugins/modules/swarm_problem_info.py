@@ -61,20 +61,21 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.diagnosis import (
+    is_error,
+    read_problems,
+)
 
 CHECKS_LEVEL = 5
 
 
 def gather(reader: Declaration) -> dict[str, Any]:
     """The module's result. Raises ClientError."""
-    summary = reader.client.get("/swarm-agent/v1/ui/summary")
-    problems = [
-        problem(it["kind"], it["name"], it["text"], it["reason"], it["severity"] == "bad") for it in summary["problems"]
-    ]
-    overlaps = reader.client.get("/swarm-agent/v1/overlaps")
-    problems += [problem("overlap", "", it["Problem"], it["Remedy"], it["Vital"]) for it in overlaps]
-    problems.sort(key=lambda it: it["severity"] != "error")
-    return {"problems": problems, "hosts_checked": summary.get("level", 0) >= CHECKS_LEVEL}
+    found = read_problems(reader.client)
+    if found.unknown:
+        raise ClientError(found.unknown)
+    problems = [problem(it["kind"], it["name"], it["text"], it["reason"], is_error(it)) for it in found.problems]
+    return {"problems": problems, "hosts_checked": found.level >= CHECKS_LEVEL}
 
 
 def problem(kind: str, name: str, text: str, reason: str, is_error: bool) -> dict[str, str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .client import Client
-from .errors import ApiError, ClientError
+from .errors import ClientError
 
 PATH = "/swarm-agent/v1/caller"
 LEVEL = 5  # the first with access keys
@@ -17,7 +17,7 @@ class OtherStack(ClientError):
 
 def has_lost_access(error: ClientError) -> bool:
     """Whether the key was removed, has expired or has lost the stack. Another try would not help."""
-    return isinstance(error, OtherStack) or (isinstance(error, ApiError) and error.status == 401)
+    return isinstance(error, OtherStack) or error.status == 401
 
 
 def key_of(client: Client) -> dict[str, Any]:

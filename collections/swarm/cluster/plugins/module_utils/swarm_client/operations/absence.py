@@ -64,7 +64,7 @@ def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
         try:
             folders = anonymous_folders(client, service, running[service["ID"]])
         except ClientError as error:
-            if isinstance(error, ApiError) and error.status == 404:  # the task has just ended
+            if error.status == 404:  # the task has just ended
                 continue
             text = f"the data in anonymous volumes is lost, and the host cannot tell whether it has any: {error}"
             yield {"Kind": "data", "Severity": "warning", "Text": text, "Remedy": ""}

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.polling import FOREVER, Tell, ignore, poll
-from ..rules.address_choice import is_address, is_public
+from ..rules.address_choice import is_public
 
 LABEL = "swarm.encryption"
 PATH = "/swarm-agent/v1/encryption"
@@ -16,7 +16,7 @@ PROGRESS = 10.0  # seconds between the lines of a wait
 
 def public(addresses: Iterable[str]) -> list[str]:
     """Those that are addresses of the internet. A name of an interface is none."""
-    return [address for address in addresses if is_address(address) and is_public(address)]
+    return [address for address in addresses if is_public(address)]
 
 
 def of_new_cluster(chosen: bool | None, addresses: Iterable[str]) -> bool | None:

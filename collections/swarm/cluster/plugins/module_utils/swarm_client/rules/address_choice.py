@@ -73,8 +73,8 @@ def is_address(text: str) -> bool:
 
 
 def is_public(address: str) -> bool:
-    """Whether the address is globally routable."""
-    return ipaddress.ip_address(address).is_global
+    """Whether the address is globally routable. A text that is no address is not."""
+    return is_address(address) and ipaddress.ip_address(address).is_global
 
 
 def is_behind_nat(outside: str, own: Collection[str]) -> bool:

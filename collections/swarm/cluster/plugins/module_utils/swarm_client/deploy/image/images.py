@@ -116,7 +116,7 @@ class BuiltImages:
         try:
             return dict(self._engine.get(f"/images/{name}/json"))
         except (ApiError, Unreachable) as error:
-            if error.no_cluster or getattr(error, "status", 0) == 404:
+            if error.no_cluster or error.status == 404:
                 return None
             raise
 

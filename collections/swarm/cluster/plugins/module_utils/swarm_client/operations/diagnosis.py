@@ -1,0 +1,59 @@
+"""Asks for the cluster's problems, and for what the loss of hosts would cost. The functions raise ClientError."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from ..api.answers import Json
+from ..api.client import Client, join_path
+from ..api.errors import ApiError, ClientError, Kind
+
+LOSSES = "/swarm-agent/v1/losses"
+
+
+@dataclass(frozen=True)
+class ProblemList:
+    """The problems, the worst first. `unknown`: why there may be others. `level`: the cluster's feature level."""
+
+    problems: list[dict[str, str]] = field(default_factory=list)
+    unknown: str = ""
+    level: int = 0
+
+
+def read_problems(client: Client) -> ProblemList:
+    """Only a manager knows them all. Raises NoAnswer."""
+    overlaps = []
+    try:
+        overlaps = [_of_overlap(overlap) for overlap in client.find("/swarm-agent/v1/overlaps") or ()]
+        summary = client.get("/swarm-agent/v1/ui/summary")
+    except ApiError as error:
+        why = "this agent is too old to list them" if error.status == 404 else error.text
+        return ProblemList(overlaps, unknown=why)
+    problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not is_error(problem))
+    return ProblemList(problems, level=summary.get("level", 0))
+
+
+def _of_overlap(overlap: Json) -> dict[str, str]:
+    """A network that collides with a host's own addresses or routes."""
+    text, reason, severity = overlap["Problem"], overlap["Remedy"], "bad" if overlap["Vital"] else "warning"
+    return {"kind": "overlap", "id": "", "name": "", "text": text, "reason": reason, "severity": severity}
+
+
+def is_error(problem: dict[str, str]) -> bool:
+    return problem["severity"] == "bad"
+
+
+def predict_loss(client: Client, nodes: Sequence[str], *, of_all: bool = False) -> Json:
+    """Return the manager's report for the loss of these nodes at once, or of all. Without either, it has each node."""
+    try:
+        if of_all or len(nodes) > 1:
+            query = {"all": "1"} if of_all else {"nodes": ",".join(nodes)}
+            return dict(client.get("/swarm-agent/v1/joint-loss", **query))
+        return dict(client.get(join_path(LOSSES, nodes[0]) if any(nodes) else LOSSES))
+    except ApiError as error:
+        if error.kind == Kind.UNKNOWN_ROUTE:
+            raise ClientError(
+                "this manager's agent is too old for this prediction", remedy="upgrade it to 0.7"
+            ) from None
+        raise

@@ -1,3 +1,4 @@
-from .public import ClientError, Cluster, Result, connect
+from .api.errors import ClientError
+from .public import Cluster, Result, connect
 
 __all__ = ["ClientError", "Cluster", "Result", "connect"]

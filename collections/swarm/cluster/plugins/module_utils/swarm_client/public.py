@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from .api.errors import ClientError as ClientError
+from .api.errors import ClientError
 from .compose.finding import NAMES, completed, working_folder
 from .compose.nodes import Findings
 from .compose.request import Request
@@ -24,7 +24,7 @@ from .transport import manager
 from .transport.target import find_target
 
 log = logging.getLogger("swarm_client")
-Path = str | os.PathLike[str]
+Path = str | os.PathLike[str]  # pylint: disable=unsupported-binary-operation
 
 
 @dataclass(frozen=True)
@@ -74,7 +74,7 @@ class Cluster:
         ClientError."""
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
-        if not timeout > 0:
+        if timeout <= 0:
             raise ClientError("timeout must be above 0")
         client, findings, outcome = self._manager.client, Findings(), Outcome()
         frontend = _Log(self._manager)

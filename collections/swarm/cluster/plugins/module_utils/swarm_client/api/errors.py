@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import enum
 import http.client
 import json
 import re
 
 
-class Kind(enum.StrEnum):
-    """The refusals that a client handles. The agent names some in its response."""
+class Kind:
+    """The refusals that a client handles. The agent names some in its response. This is no StrEnum, because some
+    modules must load on Python 3.9."""
 
     BAD_KEY = "access-key"  # the access key was removed or has expired
     BUSY = "busy"  # the volume has another job

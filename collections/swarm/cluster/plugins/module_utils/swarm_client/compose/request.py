@@ -14,7 +14,7 @@ from .variables import env_file
 
 DOT_ENV = ".env"
 SHELL, CLUSTER = "the environment", "the cluster"
-Source = str | Mapping[str, Any]
+Source = str | Mapping[str, Any]  # pylint: disable=unsupported-binary-operation
 """The path of a compose file, or an inline definition."""
 Layers = Mapping[str, Mapping[str, str]]
 """The variables of each source, by its name in messages. An earlier one wins."""

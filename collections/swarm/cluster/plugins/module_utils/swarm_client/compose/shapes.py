@@ -83,7 +83,7 @@ class Fields:
     replaced: Callable[[Node, Node], bool] | None = None
 
 
-Shape = Scalar | Unchecked | Items | Names | Fields
+Shape = Scalar | Unchecked | Items | Names | Fields  # pylint: disable=unsupported-binary-operation
 
 
 @dataclass(frozen=True)

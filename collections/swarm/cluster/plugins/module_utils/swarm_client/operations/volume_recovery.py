@@ -17,7 +17,7 @@ LOST = ("unavailable", "missing")
 """The states of a volume that needs a recovery."""
 
 
-class Way(enum.StrEnum):
+class Way(enum.Enum):
     """How a lost volume gets data again."""
 
     ADOPT = "adopt"  # a running host has the data itself, which is newer than any backup

@@ -134,9 +134,8 @@ def _relayed(
     printed, code = bytearray(), None
     errors = None if output.is_terminal else subprocess.STDOUT
     with subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, stderr=errors, env=environment) as process:
-        assert process.stdout is not None
         try:
-            while piece := os.read(process.stdout.fileno(), 65536):
+            while process.stdout and (piece := os.read(process.stdout.fileno(), 65536)):
                 printed += piece
                 if is_shown and output.is_terminal:
                     output.relay(piece)

@@ -62,7 +62,8 @@ def find_target(host: str | None, context: str | None, name: str | None) -> Targ
         if host or context or variable or not clusters.current() or not _is_local_engine(endpoint):
             return Target((endpoint,))
     cluster = clusters.find(name)
-    assert cluster is not None
+    if cluster is None:
+        raise ClientError("this machine no longer remembers a current cluster", remedy="choose one with --cluster")
     return Target(tuple(map(Endpoint, cluster.managers)), cluster)
 
 

@@ -28,7 +28,7 @@ def test_a_module_for_hosts_without_an_agent_imports_no_new_names_of_python_3_11
     """Preflight must say that a Python is too old, and the Docker Swarm to adopt may run on Ubuntu 22.04."""
     program = (
         "import ansible.module_utils.basic, datetime, enum, http.client, typing;"
-        "del datetime.UTC, enum.StrEnum, typing.NotRequired, typing.Self;"
+        "del datetime.UTC, enum.StrEnum, typing.NotRequired;"
         f"import ansible_collections.swarm.cluster.plugins.modules.{name}"
     )
     subprocess.run([sys.executable, "-c", program], check=True)

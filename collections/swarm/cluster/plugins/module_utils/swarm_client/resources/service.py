@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Unreachable
 from ..api.polling import poll
@@ -272,7 +274,7 @@ class Services:
         """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
         With `rolled_back`, wait for a completed rollback instead. Raises ClientError on failure or timeout."""
         stability = rollout.Stability()
-        for waited in poll(timeout):
+        for _waited in poll(timeout):
             service, verdict = self.observe(name)
             state = read(service, "UpdateStatus.State") or ""
             if rolled_back and state == "rollback_completed" and verdict.running == verdict.desired:
@@ -280,8 +282,7 @@ class Services:
             if verdict.kind == rollout.FAILED and not (rolled_back and state == "rollback_completed"):
                 raise ClientError(verdict.text)
             hold = verdict.hold / SECOND if fresh else 0.0
-            if not rolled_back and verdict.has_converged(
-                stability.measure((verdict.kind, verdict.marker), waited), hold
-            ):
+            lasted = stability.measure((verdict.kind, verdict.marker), time.monotonic())
+            if not rolled_back and verdict.has_converged(lasted, hold):
                 return verdict
         raise ClientError(f"not converged after {timeout} s. {verdict.text}")

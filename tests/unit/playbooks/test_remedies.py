@@ -63,7 +63,7 @@ async def test_ansible_advises_playbooks(failing):
 
 
 async def test_the_command_advises_commands_and_rewrites_no_text(failing, monkeypatch):
-    folder, output = failing.parent, Output(io.StringIO(), io.StringIO())
+    folder, output = failing.parent, Output(sys.stdout, sys.stderr)
     monkeypatch.setattr(playbook, "_FOLDERS", [folder])
     monkeypatch.setattr(playbook.signal, "signal", lambda *_: None)  # only the main thread may call it
     report = Report(output, io.StringIO(), Pulse(output))

@@ -105,11 +105,13 @@ def test_commits_survive_a_cut_link_a_power_loss_and_a_leader_change(lab, commit
     first.docker("node promote host2 host3")
     eventually(lambda: all(node["ManagerStatus"] in ("Leader", "Reachable") for node in nodes(first)))
 
+    cut_off = tasks(first, NAME)[0]["id"]
     lab.cut("host2")
     eventually(lambda: status(first, "host2") == "Down")
     commits.check(second)  # the owner keeps serving
     lab.heal()
-    eventually(lambda: status(first, "host2") == "Ready")
+    # The host is ready a moment before it stops the task that the cluster gave up.
+    eventually(lambda: any(it["current"].startswith("Running") and it["id"] != cut_off for it in tasks(first, NAME)))
     commits.check(second)
 
     second.kill()

@@ -65,6 +65,11 @@ class Commits:
         before = len(self.acknowledged[host.name])
         eventually(lambda: len(self.acknowledged[host.name]) > before + 10, timeout=120)
         expected = {number for numbers in self.acknowledged.values() for number in list(numbers)}
-        with session(host.address) as sql:
-            assert sql("SHOW fsync") == ["on"]
-            assert expected - set(map(int, sql("SELECT number FROM commits"))) == set()
+
+        def read():
+            with session(host.address) as sql:
+                return sql("SHOW fsync"), sql("SELECT number FROM commits")
+
+        fsync, stored = eventually(read, timeout=120)  # the task that took those commits may be replaced just now
+        assert fsync == ["on"]
+        assert expected - set(map(int, stored)) == set()

@@ -20,12 +20,12 @@ from swarm_client.deploy.plan.selection import narrowed
 from swarm_client.deploy.progress import Status
 from swarm_client.deploy.run import Deployment
 from swarm_client.project.building import Building
+from swarm_client.project.plan_text import address_lines, folder_lines, origin_lines, plan_lines, unread_lines
 from swarm_client.project.preparing import translate_project
 from swarm_client.resources.repositories import limited_to
 from swarm_client.transport.manager import Manager
 
 from .files import read_with_stored
-from .plan_text import address_lines, folder_lines, origin_lines, plan_lines, unread_lines
 from .result import Report, add_json, reported
 
 

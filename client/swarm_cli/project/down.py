@@ -15,6 +15,7 @@ from swarm_client.deploy.checking import refusals_of
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down
 from swarm_client.deploy.desired import RUN_STACK
+from swarm_client.project.plan_text import plan_lines
 from swarm_client.resources import history
 from swarm_client.resources.repositories import limited_to
 from swarm_client.resources.stack_variables import list_variables
@@ -22,7 +23,6 @@ from swarm_client.rules.words import counted
 
 from .changing import Changing
 from .known import check_name
-from .plan_text import plan_lines
 from .stack import Stack
 
 

@@ -12,8 +12,7 @@ from swarm_client.api.answers import Json
 from swarm_client.deploy import changes
 from swarm_client.deploy.data.project_folders import shown
 from swarm_client.deploy.run import Outcome
-
-from .plan_text import changed_variables
+from swarm_client.project.plan_text import changed_variables
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:

@@ -22,6 +22,7 @@ from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.rollback import choose, plan_rollback
 from swarm_client.deploy.run import settled_urls
 from swarm_client.deploy.state import folder_images
+from swarm_client.project.plan_text import address_lines, plan_lines
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.registry_logins import registry_of
 from swarm_client.resources.routes import HOST_LABEL
@@ -31,7 +32,6 @@ from swarm_client.resources.stack_variables import read_variables
 from .changing import Changing
 from .history import time_of
 from .kept import as_deployed
-from .plan_text import address_lines, plan_lines
 from .result import Report, add_json, reported
 from .stack import Stack
 

@@ -15,11 +15,11 @@ from swarm_client.deploy.checking import refusals_of
 from swarm_client.deploy.progress import ENDED
 from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, replicas_of
+from swarm_client.project.plan_text import plan_lines
 from swarm_client.resources.patch import read
 
 from .changing import Changing
 from .kept import as_deployed
-from .plan_text import plan_lines
 from .stack import Stack
 
 

@@ -14,12 +14,12 @@ import pytest
 
 from swarm_cli.main import main
 from swarm_cli.output import Output
-from swarm_cli.project.plan_text import plan_lines
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load
 from swarm_client.compose.translation import translate
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.progress import FAILED, LIVE, READY, UP, WORKING, Status, Watch
+from swarm_client.project.plan_text import plan_lines
 from swarm_client.transport.endpoint import find_endpoint
 from tests.support.deploying import environment
 from tests.support.waiting import until

@@ -25,7 +25,7 @@ def without_spares(monkeypatch):
 
 @pytest.fixture
 def shop(tmp_path):
-    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop" / "empty").mkdir(parents=True)
     (tmp_path / "shop" / "compose.yaml").write_text(PROJECT)
     return tmp_path / "shop"
 
@@ -70,12 +70,20 @@ async def test_prune_removes_what_the_named_files_lack(upgraded, shop, deploy):
 @pytest.mark.parametrize(
     ("below", "options", "cause"),
     [
-        ("typo", {}, "there is no compose.yaml"),
+        ("typo", {}, "is not a folder"),
+        ("empty", {}, "outside of"),
+        ("", {"files": []}, "files is empty"),
+        ("", {"files": [""]}, "files is empty"),
+        ("", {"prune": "false"}, "prune must be"),
+        ("", {"dry_run": ""}, "dry_run must be"),
+        ("", {"timeout": "30"}, "timeout must be"),
+        ("", {"variables": {"VERISON": "2"}}, "do not use the variable VERISON"),
+        ("", {"variables": {"VERSION": "a\0"}}, "must be strings"),
         ("", {"name": ""}, "name is empty"),
         ("", {"name": "Shop"}, "lower-case"),
         ("", {"files": "compose.yaml"}, "must be a list"),
         ("", {"files": ["missing.yaml"]}, "cannot read"),
-        ("", {"variables": {"VERSION": None}}, "must be strings: VERSION"),
+        ("", {"variables": {"VERSION": None}}, "must be strings.*: VERSION"),
         ("", {"timeout": 0}, "timeout"),
     ],
 )
@@ -89,3 +97,26 @@ async def test_a_mistake_is_a_client_error_and_deploys_nothing(upgraded, shop, d
 def test_an_empty_target_does_not_mean_the_default_cluster(argument):
     with pytest.raises(swarm_client.ClientError, match=f"{argument} is empty"), swarm_client.connect(**{argument: ""}):
         pass
+
+
+async def test_the_folder_is_the_working_folder_of_the_command(upgraded, shop, deploy):
+    (shop / "prod").mkdir()
+    (shop / "prod" / "all.yaml").write_text(PROJECT.replace("${VERSION}", "${PWD}"))
+    (shop / "compose.yaml").unlink()
+    (shop / ".env").write_text("COMPOSE_FILE=prod/all.yaml\n")
+    await deploy(shop)
+    assert deployed(upgraded) == {"prod_web": [f"VERSION={shop}"]}
+
+
+async def test_an_inherited_compose_file_does_not_choose_another_project(shop, deploy, monkeypatch):
+    shop.with_name("other.yaml").write_text(PROJECT)
+    monkeypatch.setenv("COMPOSE_FILE", str(shop.with_name("other.yaml")))
+    with pytest.raises(swarm_client.ClientError, match="outside of"):
+        await deploy(shop)
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+async def test_the_logger_gets_the_plan(shop, deploy, caplog, dry_run):
+    caplog.set_level("INFO", "swarm_client")
+    await deploy(shop, variables={"VERSION": "1"}, dry_run=dry_run)
+    assert "Stack shop on unix://" in caplog.text and "+ service" in caplog.text

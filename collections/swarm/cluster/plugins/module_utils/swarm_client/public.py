@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from .api.errors import ClientError
-from .compose.finding import NAMES, completed, working_folder
+from .compose.finding import Recall, completed, working_folder
 from .compose.nodes import Findings
 from .compose.request import Request
 from .deploy.changes import Plan
@@ -18,6 +19,7 @@ from .deploy.desired import Options
 from .deploy.progress import Status
 from .deploy.run import Deployment, Outcome
 from .project.building import Building
+from .project.plan_text import origin_lines, plan_lines
 from .project.preparing import check_project_name, load_with_stored, translate_project
 from .rules.remedies import advise_commands
 from .transport import manager
@@ -40,7 +42,7 @@ class Result:
 @contextlib.contextmanager
 def connect(host: str | None = None, *, cluster: str | None = None) -> Iterator[Cluster]:
     """Connect to a manager. Without arguments, it chooses the cluster as `swarm` does. Raises ClientError."""
-    _refuse_empty(host=host, cluster=cluster)
+    _check_texts(host=host, cluster=cluster)
     if host and cluster:
         raise ClientError("give either host or cluster, not both")
     with manager.connect(find_target(host, None, cluster)) as reached:
@@ -63,7 +65,7 @@ class Cluster:
         self,
         folder: Path,
         *,
-        files: Sequence[Path] = (),
+        files: Sequence[Path] | None = None,
         name: str | None = None,
         variables: Mapping[str, str] | None = None,
         prune: bool = False,
@@ -74,22 +76,23 @@ class Cluster:
         ClientError."""
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
-        if timeout <= 0:
-            raise ClientError("timeout must be above 0")
+        _check_texts(folder=folder or "", name=name)
+        _check_options(timeout, prune=prune, dry_run=dry_run)
+        start = os.path.normpath(os.path.join(working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
         frontend = _Log(self._manager)
         try:
             with advise_commands(), contextlib.closing(frontend.building) as building:
-                request = _make_request(folder, files, name, variables or {})
-                project = load_with_stored(
-                    lambda: client, partial(completed, request, request.folder, (), findings), findings
-                )
+                request = _make_request(start, files, name, variables or {})
+                project = load_with_stored(lambda: client, partial(_find_files, request, start, findings), findings)
                 desired, origin = translate_project(client, project, building)
+                _refuse_unused(variables or {}, project.request)
+                frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *origin_lines(origin)]))
                 options = Options(prune=prune, timeout=timeout, origin=origin, logins={"with_registry_auth": True})
                 deployment = Deployment(client, desired, building.start(desired, options))
                 outcome = deployment.outcome
                 if dry_run:
-                    deployment.preview()
+                    frontend.planned(deployment.preview())
                 else:
                     deployment.run(frontend)
         except ValueError as error:  # of the files
@@ -103,28 +106,62 @@ class Cluster:
         return Result(desired.name, changed, tuple(route["url"] for route in outcome.urls), warnings)
 
 
-def _refuse_empty(**arguments: Path | None) -> None:
+def _check_texts(**arguments: object) -> None:
     """Refuse what an unset variable would give. The default might mean another cluster or stack."""
     for name, value in arguments.items():
+        if not isinstance(value, (str, os.PathLike, type(None))):
+            raise ClientError(f"{name} must be a string, not {type(value).__name__}")
         if value is not None and not os.fspath(value).strip():
             raise ClientError(f"{name} is empty; check the variable that should give it")
 
 
-def _make_request(folder: Path, files: Sequence[Path], name: str | None, variables: Mapping[str, str]) -> Request:
-    _refuse_empty(folder=folder, name=name)
+def _check_options(timeout: object, **switches: object) -> None:
+    """Refuse other types. The text "false" would count as true."""
+    if not isinstance(timeout, int) or timeout <= 0:
+        raise ClientError("timeout must be a whole number of seconds above 0")
+    for name, value in switches.items():
+        if not isinstance(value, bool):
+            raise ClientError(f"{name} must be True or False")
+
+
+def _make_request(start: str, files: Sequence[Path] | None, name: str | None, variables: Mapping[str, str]) -> Request:
+    """Return the request of a command that runs in the folder `start`."""
     check_project_name(name or "")
-    if isinstance(files, (str, os.PathLike)):
-        raise ClientError("files must be a list of paths")
-    if others := [key for key, value in variables.items() if not isinstance(value, str)]:
-        raise ClientError(f"these variables must be strings: {', '.join(others)}")
-    start = os.path.normpath(os.path.join(working_folder(), folder))
-    # The search for files goes upward, so a typo in the folder's name could find another project.
-    if not files and not any(os.path.isfile(os.path.join(start, it)) for it in NAMES):
+    if not os.path.isdir(start):
+        raise ClientError(f"{start} is not a folder")
+    if files is not None:
+        if not isinstance(files, (list, tuple)):
+            raise ClientError("files must be a list of paths")
+        for path in files or [""]:
+            _check_texts(files=path or "")
+    if not isinstance(variables, Mapping):
+        raise ClientError("variables must be a dict")
+    if others := [key for key, value in variables.items() if not isinstance(value, str) or "\0" in value]:
+        raise ClientError(f"these variables must be strings without NUL: {', '.join(others)}")
+    sources = [os.path.normpath(os.path.join(start, path)) for path in files or ()]
+    return Request(sources, "", name or "", {**os.environ, "PWD": start, **variables})
+
+
+def _find_files(request: Request, start: str, findings: Findings, recall: Recall | None) -> Request:
+    """Complete the request. The upward search and an inherited COMPOSE_FILE must not lead to another project."""
+    found = completed(request, start, (), findings, recall)
+    if not request.sources and os.path.commonpath([start, found.folder]) != start:
         raise ClientError(
-            f"there is no compose.yaml or docker-compose.yml in {start}", remedy="check the folder, or give files"
+            f"the compose file would be {found.sources[0]}, outside of {start}",
+            remedy="check the folder and COMPOSE_FILE, or give files",
         )
-    sources = [os.path.normpath(os.path.join(start, path)) for path in files]
-    return Request(sources, start, name or "", {**os.environ, **variables})
+    return found
+
+
+def _refuse_unused(variables: Mapping[str, str], request: Request) -> None:
+    """Refuse a name that the files only define, or never mention. A typo would deploy the variable's default."""
+    text = b"\n".join(request.files.values()).replace(b"\0", b"").decode(errors="replace")  # UTF-16 has NULs
+    for name in variables:
+        if not name.startswith(("COMPOSE_", "DOCKER_")) and not re.search(rf"\b{re.escape(name)}\b(?!=)", text):
+            raise ClientError(
+                f"the project's files do not use the variable {name}",
+                remedy=f"correct its name, or write ${{{name}}} in a compose file",
+            )
 
 
 class _Log:
@@ -148,8 +185,7 @@ class _Log:
         log.info("Waiting: %s", holder)
 
     def planned(self, plan: Plan) -> None:
-        for note in plan.notes:
-            log.info("%s", note)
+        self.line("\n".join(plan_lines(plan)))
 
     def build(self, digest: str, arguments: list[str]) -> str:
         return self.building.build(digest, arguments)

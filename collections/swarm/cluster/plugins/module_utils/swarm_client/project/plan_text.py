@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from swarm_client.api.answers import Json
-from swarm_client.deploy.changes import (
+from ..api.answers import Json
+from ..deploy.changes import (
     BackUp,
     BuildImage,
     Change,
@@ -21,10 +21,10 @@ from swarm_client.deploy.changes import (
     Repeat,
     Revive,
 )
-from swarm_client.deploy.data.project_folders import shown
-from swarm_client.deploy.desired import COMPOSE_LABEL
-from swarm_client.rules.label_rules import Place
-from swarm_client.rules.label_table import TABLE
+from ..deploy.data.project_folders import shown
+from ..deploy.desired import COMPOSE_LABEL
+from ..rules.label_rules import Place
+from ..rules.label_table import TABLE
 
 _REPEATS = {
     None: "",

@@ -172,6 +172,7 @@ class _Log:
     def __init__(self, reached: manager.Manager) -> None:
         self.building = Building(lambda: reached, self, builder=None, no_build=False)
         self._statuses: dict[str, Status] = {}
+        self._has_plan = False
 
     def heading(self, text: str) -> None:
         log.info("%s", text)
@@ -185,7 +186,9 @@ class _Log:
         log.info("Waiting: %s", holder)
 
     def planned(self, plan: Plan) -> None:
-        self.line("\n".join(plan_lines(plan)))
+        if not self._has_plan:  # the plan after the builds repeats it
+            self.line("\n".join(plan_lines(plan)))
+        self._has_plan = True
 
     def build(self, digest: str, arguments: list[str]) -> str:
         return self.building.build(digest, arguments)

@@ -74,7 +74,7 @@ class Operation:
             if report.drained:
                 failure += f"\n{report.drained} stays drained until `swarm host activate {report.drained}`."
             places = [*(f"Inventory: {path}" for path in own), f"Ansible's output: {self._log.name}"]
-            advice = "Unless this advises something else, fix the cause and run the same command again."
+            advice = "If the error names no other step, fix the cause and run the same command again."
             kind = CutOff if report.was_cut_off else ClientError
             raise kind("\n".join([failure, advice, *places]))
         return report

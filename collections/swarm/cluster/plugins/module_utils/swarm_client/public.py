@@ -59,6 +59,7 @@ class Cluster:
         self._manager, self._is_closed = reached, False
 
     def close(self) -> None:
+        """Refuse further deployments. `connect` calls this at the end of its block."""
         self._is_closed = True
 
     def deploy(
@@ -72,8 +73,8 @@ class Cluster:
         dry_run: bool = False,
         timeout: int = 300,
     ) -> Result:
-        """Build and deploy the Compose project in `folder` as `swarm deploy` does, and wait until it runs. Raises
-        ClientError."""
+        """Build and deploy the Compose project in `folder` as `swarm deploy` does, and wait until it runs.
+        `timeout` is in seconds. Raises ClientError."""
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
         _check_texts(folder=folder or "", name=name)

@@ -20,11 +20,11 @@ PATIENCE = 30_000  # milliseconds that the page may take on a busy machine
 
 
 def chromium() -> str:
-    """Return the path of Debian's Chromium. Install it if it is missing."""
+    """Return the program that starts Debian's Chromium. Install Chromium if it is missing."""
     if not shutil.which("chromium"):
         for words in ("update", "install -y --no-install-recommends chromium"):
             subprocess.run(["apt-get", "-qq", *words.split()], check=True, capture_output=True, timeout=600)
-    return shutil.which("chromium") or "chromium"
+    return str(Path(__file__).with_name("steady_chromium.py"))
 
 
 @contextlib.contextmanager

@@ -64,7 +64,9 @@ def has_connections(table: str, address: str) -> bool:
 
 @contextlib.contextmanager
 def _holding_back(address: str, run: Run) -> Iterator[None]:
-    rule = ["INPUT", "--destination", address, "--protocol", "tcp", "--syn", "--jump", "DROP"]
+    # The rule acts before routing. Without the address, this host would forward a packet to the first router that
+    # claims it. That router may lose the election a moment later, and the winner would reset the connection.
+    rule = ["PREROUTING", "--table", "mangle", "--destination", address, "--protocol", "tcp", "--syn", "--jump", "DROP"]
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):  # the rule must not outlive an interrupted run
         signal.signal(number, signal.SIG_IGN)
     _must(run, ["iptables", "--wait", "10", "--insert", *rule])

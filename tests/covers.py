@@ -83,7 +83,7 @@ ROWS = (
     ("*/access_keys.py */access_login* U/access_user.py A/node/authorized_keys.py A/node/ssh_login.py", "access_keys"),
     ("S/cluster/access.py L/*/identity.py L/*/tunnel.py", "access_keys"),
     ("A/access/* A/api/keyed/* A/api/calls.py A/model/specs.py L/rules/label_table.py", "isolation"),
-    ("*reboot* *absence* A/manager/orchestrator/evacuation.py", "reboot"),
+    ("*reboot* *absence* A/manager/orchestrator/evacuation.py", "reboot address_release"),
     (
         "*quorum* A/node/dismissal.py L/*/silence.py S/hosts/recover* playbooks/recover.yml L/operations/recovery*",
         "lost_quorum",

@@ -233,3 +233,16 @@ async def test_a_drained_manager_copies_for_the_workers_and_from_another_reposit
     await bench.call("POST", f"{V1}/state-backups")
     with pytest.raises(ClientError, match="state backups of another cluster"):
         await site.set(*server)
+
+
+async def test_a_new_backup_does_not_wait_out_the_pause_after_a_failed_copy(site, server, bench):
+    await site.back_up("one")
+    await site.set(*server)
+    (site.folder / "far").rename(site.folder / "away")
+    await site.back_up("two")
+    await site.copied()
+    assert site.status()["db"].state == "failed"
+    (site.folder / "away").rename(site.folder / "far")
+    newest = await site.back_up("three")
+    await site.copied()
+    assert (site.status()["db"].state, bench.state().offsite.snapshots[0].number) == ("ok", newest.number)

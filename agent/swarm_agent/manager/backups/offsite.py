@@ -63,7 +63,7 @@ class Phase(enum.Enum):
     RUNNING = enum.auto()
     NO_BACKUP = enum.auto()  # there is nothing to copy yet
     REQUESTED = enum.auto()  # a user has changed the setting or asked for a sync since the last job began
-    FAILED = enum.auto()  # it waits for the next attempt
+    FAILED = enum.auto()  # it waits for the next attempt, or for a new backup
     BEHIND = enum.auto()
     IN_STEP = enum.auto()
 
@@ -81,7 +81,8 @@ def phase_of(state: BackupState, wanted: Offsite) -> Phase:
         return Phase.NO_BACKUP
     if copy.round != wanted.round:
         return Phase.REQUESTED
-    if copy.error:
+    has_untried_backup = state.last.id != copy.job_wants and is_behind(state)
+    if copy.error and not has_untried_backup:
         return Phase.FAILED
     return Phase.BEHIND if is_behind(state) else Phase.IN_STEP
 

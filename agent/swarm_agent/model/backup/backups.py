@@ -200,7 +200,7 @@ class OffsiteCopy(Object, frozen=True):
     The fields record events; `phase_of` in manager/backups/offsite.py derives the phase from them. The invariant:
 
     - `round` ≤ `job_round` ≤ `Offsite.round`. A user's request is open until a job of its round has ended.
-    - The `job_` fields are set together with `job`, and mean nothing without it.
+    - The `job_` fields are set together with `job`, and describe the last job until the next one begins.
     - Only a job's result sets `round`, `ended_at` and `error`, so a cancelled job is due again as it was before.
       Only a success sets `writer` and `checked_at`.
     - A job that ends without the backup that it was started for sets `error`. So no job repeats without a pause.

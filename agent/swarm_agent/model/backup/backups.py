@@ -201,8 +201,8 @@ class OffsiteCopy(Object, frozen=True):
 
     - `round` ≤ `job_round` ≤ `Offsite.round`. A user's request is open until a job of its round has ended.
     - The `job_` fields are set together with `job`, and describe the last job until the next one begins.
-    - Only a job's result sets `round`, `ended_at` and `error`, so a cancelled job is due again as it was before.
-      Only a success sets `writer` and `checked_at`.
+    - Only a job's result sets `round`, `ended_at` and `error`, so a cancelled job is due again: at once, or after
+      the pause that follows an earlier error. Only a success sets `writer` and `checked_at`.
     - A job that ends without the backup that it was started for sets `error`. So no job repeats without a pause.
     """
 

@@ -80,6 +80,18 @@ def test_the_first_screen_shows_what_runs_and_where(page: Page) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("chatty")
 
 
+def test_an_address_that_changes_while_the_page_starts_is_followed(page: Page) -> None:
+    page.add_init_script("""
+        window.requestAnimationFrame = () => 0;  // a busy machine draws its first frame late
+        addEventListener("DOMContentLoaded", () => {
+            history.replaceState(null, "", "#/services/web");
+            dispatchEvent(new HashChangeEvent("hashchange"));
+        });
+    """)
+    page.reload()
+    expect(page.get_by_role("heading", level=1)).to_have_text("web")
+
+
 def test_logs_stream_live_and_cluster_text_is_escaped(page: Page) -> None:
     show(page, "services/chatty")
     log = page.get_by_role("log")

@@ -1,7 +1,7 @@
 // The frame around all pages: the connection to the cluster, the address, the search and the dialog for actions.
 
 import { render } from "preact";
-import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import "./style.css";
 import { type Action, ActionDialog } from "./actions";
 import { type Session, get, post } from "./api";
@@ -94,7 +94,8 @@ function App() {
     if (signedIn && !session) get<Session>("/session").then(setSession, () => undefined);
   }, [signedIn]);
 
-  useEffect(() => {
+  // A plain effect runs after the first frame, and would miss a link or a key before that.
+  useLayoutEffect(() => {
     const moved = () => {
       const next = place();
       setAt((old) => {

@@ -51,7 +51,6 @@ def recover(
         no_key = "" if dry_run else None  # it overrides the inventory's too
         planned = operation.play("recover", *unlocking, recover_plan_only=True, swarm_unlock_key=no_key, **variables)
         plan = fact(planned, "quorum_plan")
-        plan["refusals"] = list(map(_with_options, plan["refusals"]))
         if plan["lines"]:
             output.heading("Plan")
         show_plan(plan, output)
@@ -81,12 +80,6 @@ def recover(
             show_done({"lines": plan["kept"].values()}, output)
         else:
             output.heading("The cluster has a quorum. Add new managers with: swarm host add --manager SERVER...")
-
-
-def _with_options(text: str) -> str:
-    """The playbook's advice, in this command's terms."""
-    text = text.replace("set swarm_unlock_key", "add --unlock-key-file")
-    return text.replace("set swarm_backup_repository=cluster and swarm_backup_key_file", "add --password-file")
 
 
 def _backup_variables(options: argparse.Namespace) -> Result:

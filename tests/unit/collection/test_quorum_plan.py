@@ -19,6 +19,7 @@ from swarm_agent.model.report.quorum import (
 )
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_client.operations.quorum_plan import plan
+from swarm_client.rules.remedies import advise_commands
 
 NOW = 1_800_000_000
 ADDRESSES = {f"h{number}": [f"10.0.0.{number}"] for number in range(1, 7)}  # five managers and a worker
@@ -85,6 +86,21 @@ def test_a_higher_term_beats_a_longer_log_and_a_worker_that_only_a_survivor_reac
 def test_refusals(reports, text):
     found = plan(reports, ADDRESSES)
     assert not found["action"] and text in found["refusals"][0]
+
+
+@pytest.mark.parametrize(
+    ("reports", "variable", "option"),
+    [
+        ({"h1": manager(1), "h2": host(2, state="locked", node_id="")}, "swarm_unlock_key", "--unlock-key-file"),
+        ({"h6": host(6)}, "swarm_backup_key_file", "--password-file"),
+    ],
+)
+def test_a_refusal_names_the_playbooks_variable_or_the_commands_option(reports, variable, option):
+    [for_playbook] = plan(reports, ADDRESSES)["refusals"]
+    with advise_commands():
+        [for_command] = plan(reports, ADDRESSES)["refusals"]
+    assert variable in for_playbook and option not in for_playbook
+    assert option in for_command and variable not in for_command
 
 
 def test_a_manager_without_a_login_survives_if_its_log_is_not_newer():

@@ -114,7 +114,7 @@ class Survey:
                 )
             if report["State"] == "locked":
                 raise Refusal(
-                    f"{name} is locked, so its state cannot be read. To unlock it, set swarm_unlock_key. A run that "
+                    f"{name} is locked, so its state cannot be read. To unlock it, {Action.UNLOCK()}. A run that "
                     "changes nothing does not unlock it."
                 )
             if report["State"] == "old":
@@ -136,8 +136,7 @@ class Survey:
             )
         return Refusal(
             f"{broken}no manager is left, so only a state backup can bring the cluster back. To use the newest one "
-            f"that the workers keep, set swarm_backup_repository=cluster and swarm_backup_key_file. "
-            f"See {DISASTERS_PAGE}.",
+            f"that the workers keep, {Action.STATE_BACKUP()}. See {DISASTERS_PAGE}.",
             workers[0],
         )
 

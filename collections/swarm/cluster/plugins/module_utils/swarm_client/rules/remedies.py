@@ -37,7 +37,9 @@ class Action(enum.Enum):
     DROP_WRITES = "add --drop-writes", "set drop_writes, or in a playbook add -e swarm_drop_writes=true"
     IGNORE_SERVICE = "--ignore-service {}", "-e swarm_reboot_ignore_services={}"
     ROUTER_ADDRESS = "--router-address {}", "-e swarm_router_address={}"
+    STATE_BACKUP = "add --password-file", "set swarm_backup_repository=cluster and swarm_backup_key_file"
     TRIAL = "--trial", "-e swarm_restore_trial=true"
+    UNLOCK = "add --unlock-key-file", "set swarm_unlock_key"
 
     def __call__(self, *arguments: str) -> Remedy:
         return Remedy(self, arguments)

@@ -373,6 +373,23 @@ async def test_config_reads_the_cluster_only_when_asked(shop):
     assert "A: hunter" in await shop("config --stored")
 
 
+@pytest.mark.parametrize(
+    ("web", "code", "advises"),
+    [
+        ({"environment": {"A": "${PW}"}}, 0, True),
+        ({"env_file": "optional.env"}, 0, True),
+        ({"env_file": "required.env"}, 1, True),
+        ({"environment": {"A": "${PW:-default}"}}, 0, False),
+        ({"this is not set": "a wrong key"}, 1, False),
+    ],
+)
+async def test_config_advises_stored_variables_only_if_one_is_missing(shop, web, code, advises):
+    (shop.folder / "optional.env").write_text("A=${PW}\n")
+    (shop.folder / "required.env").write_text("A=${PW:?}\n")
+    write(shop, web=web)
+    assert ("--stored reads them" in await shop("config", code=code)) is advises
+
+
 async def test_a_variable_is_not_blamed_for_the_change_of_its_neighbour(shop):
     write(shop, {}, web={"command": "sh -c 'sleep ${WAIT:-0}; exit ${CODE:-0}'"})
     for values, blamed in (("", []), ("WAIT=25", []), ("", ["WAIT"]), ("CODE=3", []), ("", ["CODE"])):

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from .nodes import RESET, Findings, Node, suggestion
-from .variables import blanks_in, substitute
+from .variables import MissingVariable, blanks_in, substitute
 
 
 class KeySupport(enum.Enum):
@@ -117,12 +117,14 @@ class Checker:
             return node
 
         def unset(name: str) -> None:
+            self.findings.lacks_variable = True
             self.findings.warn(node, f"the variable {name} is not set and counts as empty", fact=f"unset {name}")
 
         try:
             text = substitute(node.value, self.variables, unset)
             self.findings.blanks += blanks_in(node.value, self.variables, node.says(""))
         except ValueError as error:
+            self.findings.lacks_variable |= isinstance(error, MissingVariable)
             self.findings.refuse(node, str(error))
             return node.holding(None)
         return replace(node, value=text, text=text, pwd_base=self.folder if self._is_from_pwd(node.value, text) else "")

@@ -36,6 +36,10 @@ Unset = Callable[[str], None]
 """Gets the name of a variable that is used but has no value."""
 
 
+class MissingVariable(ValueError):
+    """A required variable, as in ${NAME:?message}, has no value."""
+
+
 def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int = 0) -> str:
     """Substitute $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message} and ${NAME:+other}. Raises ValueError."""
     if depth > DEEPEST:
@@ -55,7 +59,8 @@ def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int
         value = variables.get(name)
         missing = value is None or (operator.startswith(":") and not value)
         if operator.endswith("?") and missing:
-            raise ValueError(f"{name} is not set: {substitute(word, variables, unset, depth + 1) or 'it is required'}")
+            reason = substitute(word, variables, unset, depth + 1) or "it is required"
+            raise MissingVariable(f"{name} is not set: {reason}")
         if operator.endswith("-" if missing else "+"):
             value = substitute(word, variables, unset, depth + 1)
         elif missing and not operator:
@@ -140,8 +145,10 @@ def env_file(
             value = substitute(template, known, unset.append)
             findings.blanks += blanks_in(template, known, f"{file}:{line}: {name}")
         except ValueError as error:
+            findings.lacks_variable |= isinstance(error, MissingVariable)
             raise ComposeError(f"{file}:{line}: {name}: {error}") from None
         found[name] = value
+        findings.lacks_variable |= bool(unset)
         findings.warnings += [
             f"{file}:{line}: the variable {it} is not set and counts as empty; write $$ for a $" for it in unset
         ]

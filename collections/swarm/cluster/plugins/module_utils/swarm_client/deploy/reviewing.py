@@ -98,12 +98,11 @@ def check_plan(review: Review, warnings: list[str]) -> None:
     if options.lenient and not plan.refusals:
         warnings += [f"the cluster would refuse this now: {text}" for text in refusals]
     elif refusals:
-        _drop_image_warnings(desired, refusals, warnings)
+        _drop_image_warnings(review.services, refusals, warnings)
         raise ClientError("\n".join(dict.fromkeys(refusals)))
 
 
-def _drop_image_warnings(desired: Desired, refusals: list[str], warnings: list[str]) -> None:
+def _drop_image_warnings(services: Services, refusals: list[str], warnings: list[str]) -> None:
     """No host will run an image that is refused. A hint about credentials stays."""
-    images = {given["image"] for given in desired.services.values()}
-    refused = tuple(f"cannot resolve image {it}: " for it in images if any(it in text for text in refusals))
-    warnings[:] = [text for text in warnings if not text.startswith(refused) or "No credentials" in text]
+    obsolete = {warning for image, warning in services.unresolved.items() if any(image in text for text in refusals)}
+    warnings[:] = [text for text in warnings if text not in obsolete]

@@ -107,6 +107,7 @@ class Services:
         self.check = check
         self.warnings = [] if warnings is None else warnings
         self.logins = Logins(params or {}, self.warnings)
+        self.unresolved = {}  # by image: the warning about its failed lookup, unless that advises credentials
         self._answers = {}
 
     def find(self, name):
@@ -147,6 +148,8 @@ class Services:
                 if error.status in (401, 403) and not self.logins.header(image):
                     hint = f" No credentials for {registry_of(image)} were given: set registry_auth or log in."
                 self.warnings.append(f"cannot resolve image {image}: {error.reason.rstrip('.')}. {otherwise}{hint}")
+                if not hint:
+                    self.unresolved[image] = self.warnings[-1]
             return {}
         self.warnings.extend(answer.get("Warnings") or [])
         return answer

@@ -25,7 +25,6 @@ ON_HOSTS_ONLY = {
     "state pack": "it reads that host's disk",
     "state fetch": "it runs that host's restic",
 }
-_READING = {"status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups", "hosts"}
 _FOR_KEYS = {
     "explain", "route ls", "route ca", "volume ls", "volume inspect", "volume backup", "volume backups", "volume verify"
 }  # fmt: skip
@@ -58,7 +57,7 @@ def _run(name: str, command: Callable[..., None], session: Session) -> None:
         if session.manager.uses_key and asked not in _FOR_KEYS:
             remedy = _INSTEAD_OF_OVERVIEWS if name in ("status", "top", "ui") else ""
             caller.require_administrator(session.client, f"`swarm {asked}`", remedy)
-        if name.split()[-1] not in _READING:
+        if name.split()[-1] not in swarmctl.READING:
             session.output.aside(f"On {session.manager}")
         short_names.resolve(session, name)
     arguments = argparse.Namespace(**{**vars(session.options), "run": command})

@@ -7,6 +7,7 @@ import inspect
 import re
 import sys
 from pathlib import Path
+from typing import Any
 
 from rich.console import Console
 
@@ -15,6 +16,7 @@ from swarm_client.api.client import SOCKET, Client
 from swarm_client.api.errors import ClientError, Unreachable
 from swarm_client.rules.remedies import advise_commands
 
+from .arguments import refuse_empty_targets
 from .cluster import (
     access,
     cluster,
@@ -33,18 +35,35 @@ from .cluster import (
     volume,
 )
 from .cluster.console import console_for
-from .verbs import Commands, Parser, verbs_of
+from .groups import GROUPS
+from .verbs import USAGE_ERROR, Commands, Parser, below, verbs_of
 
 DEFAULT_SOCKET = Path(SOCKET)
 OWN_NAME = "Where advice or an example says `swarm`, type `swarmctl` on a host."
+READING = {"status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups", "hosts"}
+"""The last words of verbs that change nothing."""
+
+
+class _HostParser(Parser):
+    """Says where a verb that only `swarm` has runs. A verb with a similar name would be another operation."""
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        is_unknown_verb = self.prog == "swarmctl" and value not in verbs_of(self)
+        if is_unknown_verb and action.choices and any(value in verbs for verbs in GROUPS.values()):
+            remedy = f"Run `swarm {value}` on your own computer."
+            self.exit(USAGE_ERROR, f"error: `swarmctl` has no command {value!r}. {remedy}\n")
+        super()._check_value(action, value)
 
 
 def build_parser() -> argparse.ArgumentParser:
     """The command line: `swarmctl [--socket PATH] VERB …`."""
-    parser = Parser(prog="swarmctl", description=f"Inspect and manage the cluster from this host.\n{OWN_NAME}")
+    parser = _HostParser(prog="swarmctl", description=f"Inspect and manage the cluster from this host.\n{OWN_NAME}")
     parser.add_argument("--socket", type=Path, default=DEFAULT_SOCKET, help="the agent's socket (default: %(default)s)")
     parser.add_argument("--version", action="version", version=f"swarmctl {__version__}")
     add_commands(parser.add_subparsers(required=True, metavar="COMMAND"))
+    for verb in below(parser):
+        if verb.prog.split()[-1] not in READING:
+            refuse_empty_targets(verb)
     return parser
 
 

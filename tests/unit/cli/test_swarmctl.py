@@ -11,7 +11,7 @@ import pytest
 from swarm_agent import __version__
 from swarm_cli.cluster import cluster, image, network, top, ui
 from swarm_cli.cluster.cluster import short_image
-from swarm_cli.swarmctl import main
+from swarm_cli.swarmctl import build_parser, main
 
 NODE = {
     "Description": {"Hostname": "host1"},
@@ -109,6 +109,35 @@ def test_advice_that_names_swarm_says_what_to_type_on_a_host(agent, monkeypatch)
     monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/offsite", {"Repository": ""})
     with pytest.raises(SystemExit, match=r"turn it on with swarm offsite set\n.* type `swarmctl` on a host"):
         main(["--socket", str(agent), "offsite", "status"])
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["volume", "restore", "data", "--to", "", "--yes"],
+        ["volume", "restore", "data", "", "--to", "trial"],
+        ["volume", "move", "data", ""],
+        ["volume", "recover", "host2", "--node", " ", "--yes"],
+        ["access", "rm", ""],
+    ],
+)
+def test_an_empty_value_does_not_choose_the_default_target_of_a_change(agent, capsys, words):
+    with pytest.raises(SystemExit) as refusal:
+        main(["--socket", str(agent), *words])
+    assert refusal.value.code == 2
+    assert "the value is empty" in capsys.readouterr().err
+
+
+def test_an_empty_filter_of_a_list_is_accepted():
+    assert build_parser().parse_args(["route", "ls", ""]).name == ""
+
+
+@pytest.mark.parametrize("words", [["recover"], ["host", "replace", "host3"], ["restore", "s3:bucket"], ["deploy"]])
+def test_a_verb_that_only_swarm_has_says_where_to_run_it(capsys, words):
+    with pytest.raises(SystemExit) as refusal:
+        main(words)
+    assert refusal.value.code == 2
+    assert f"Run `swarm {words[0]}` on your own computer" in capsys.readouterr().err
 
 
 def test_the_agents_error_is_shown(agent, monkeypatch):

@@ -2,11 +2,13 @@
 
 import asyncio
 import re
+from pathlib import Path
 
 import pytest
 
 import swarm_client
 from swarm_agent.model.objects import Service
+from swarm_client.api.errors import ApiError
 from tests.support.checked_out import ROOT
 
 PROJECT = """
@@ -81,6 +83,7 @@ async def test_prune_removes_what_the_named_files_lack(upgraded, shop, deploy):
         ("", {"variables": {"VERSION": "a\0"}}, "must be strings"),
         ("", {"name": ""}, "name is empty"),
         ("", {"name": "Shop"}, "lower-case"),
+        ("", {"name": Path("shop")}, "name must be a string"),
         ("", {"files": "compose.yaml"}, "must be a list"),
         ("", {"files": ["missing.yaml"]}, "cannot read"),
         ("", {"variables": {"VERSION": None}}, "must be strings.*: VERSION"),
@@ -97,6 +100,24 @@ async def test_a_mistake_is_a_client_error_and_deploys_nothing(upgraded, shop, d
 def test_an_empty_target_does_not_mean_the_default_cluster(argument):
     with pytest.raises(swarm_client.ClientError, match=f"{argument} is empty"), swarm_client.connect(**{argument: ""}):
         pass
+
+
+@pytest.mark.parametrize("argument", ["host", "cluster"])
+def test_a_path_is_no_target(argument):
+    with (
+        pytest.raises(swarm_client.ClientError, match="must be a string"),
+        swarm_client.connect(**{argument: Path("a")}),
+    ):
+        pass
+
+
+async def test_a_refusal_of_the_agent_does_not_name_the_request(shop, deploy, monkeypatch):
+    def refuse(*_arguments):
+        raise ApiError("GET /variables", 403, "not your stack")
+
+    monkeypatch.setattr("swarm_client.project.preparing.read_variables", refuse)
+    with pytest.raises(swarm_client.ClientError, match=r"^not your stack$"):
+        await deploy(shop, variables={"VERSION": "1"})
 
 
 async def test_the_folder_is_the_working_folder_of_the_command(upgraded, shop, deploy):

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from .api.errors import ClientError
+from .api.errors import ApiError, ClientError
 from .compose.finding import Recall, completed, working_folder
 from .compose.nodes import Findings
 from .compose.request import Request
@@ -77,7 +77,7 @@ class Cluster:
         `timeout` is in seconds. Raises ClientError."""
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
-        _check_texts(folder=folder or "", name=name)
+        _check_texts(folder=_path_as_text(folder), name=name)
         _check_options(timeout, prune=prune, dry_run=dry_run)
         start = os.path.normpath(os.path.join(working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
@@ -98,6 +98,8 @@ class Cluster:
                     deployment.run(frontend)
         except ValueError as error:  # of the files
             raise ClientError(str(error)) from None
+        except ApiError as error:
+            raise ClientError(error.text) from error
         finally:
             problems = [f"{route['url']}: {text}" for route in outcome.urls for text in route["problems"]]
             warnings = tuple(dict.fromkeys([*findings.warnings, *outcome.warnings, *problems]))
@@ -107,12 +109,17 @@ class Cluster:
         return Result(desired.name, changed, tuple(route["url"] for route in outcome.urls), warnings)
 
 
+def _path_as_text(path: object) -> object:
+    """Prepare a required path for `_check_texts`."""
+    return os.fspath(path) if isinstance(path, os.PathLike) else path or ""
+
+
 def _check_texts(**arguments: object) -> None:
     """Refuse what an unset variable would give. The default might mean another cluster or stack."""
     for name, value in arguments.items():
-        if not isinstance(value, (str, os.PathLike, type(None))):
+        if not isinstance(value, (str, type(None))):
             raise ClientError(f"{name} must be a string, not {type(value).__name__}")
-        if value is not None and not os.fspath(value).strip():
+        if value is not None and not value.strip():
             raise ClientError(f"{name} is empty; check the variable that should give it")
 
 
@@ -134,7 +141,7 @@ def _make_request(start: str, files: Sequence[Path] | None, name: str | None, va
         if not isinstance(files, (list, tuple)):
             raise ClientError("files must be a list of paths")
         for path in files or [""]:
-            _check_texts(files=path or "")
+            _check_texts(files=_path_as_text(path))
     if not isinstance(variables, Mapping):
         raise ClientError("variables must be a dict")
     if others := [key for key, value in variables.items() if not isinstance(value, str) or "\0" in value]:

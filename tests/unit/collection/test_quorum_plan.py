@@ -89,18 +89,21 @@ def test_refusals(reports, text):
 
 
 @pytest.mark.parametrize(
-    ("reports", "variable", "option"),
+    ("reports", "ansible_words", "command_words"),
     [
         ({"h1": manager(1), "h2": host(2, state="locked", node_id="")}, "swarm_unlock_key", "--unlock-key-file"),
         ({"h6": host(6)}, "swarm_backup_key_file", "--password-file"),
+        ({"h6": host(6, state="absent", node_id="")}, "restore.yml", "`swarm restore`"),
+        ({"h1": manager(1, has_leader=True)}, "replace_node.yml", "`swarm host replace"),
+        ({"h1": host(1, state="old")}, "replace_node.yml", "`swarm host replace"),
     ],
 )
-def test_a_refusal_names_the_playbooks_variable_or_the_commands_option(reports, variable, option):
+def test_a_refusal_advises_the_front_end_that_the_user_has_started(reports, ansible_words, command_words):
     [for_playbook] = plan(reports, ADDRESSES)["refusals"]
     with advise_commands():
         [for_command] = plan(reports, ADDRESSES)["refusals"]
-    assert variable in for_playbook and option not in for_playbook
-    assert option in for_command and variable not in for_command
+    assert ansible_words in for_playbook and command_words not in for_playbook
+    assert command_words in for_command and ansible_words not in for_command
 
 
 def test_a_manager_without_a_login_survives_if_its_log_is_not_newer():
@@ -151,7 +154,7 @@ def test_without_a_manager_a_worker_plans_with_a_state_backup():
     assert (found["action"], found["host"], found["from_backup"]) == ("force", "h6", True)
     assert "state backup" in found["lines"][0] and "(10 minutes old)" in found["lines"][0]
     assert plan({"h6": manager(6, observed(1, Presence.AGENT), from_backup=True)}, ADDRESSES)["refusals"]
-    assert "`swarm restore`" in plan({"h6": host(6, state="absent", node_id="")}, ADDRESSES)["refusals"][0]
+    assert "restore.yml" in plan({"h6": host(6, state="absent", node_id="")}, ADDRESSES)["refusals"][0]
 
 
 BACKUP = {"backup": "abcdef0123", "time": rfc3339((NOW - 7200) * SECOND)}

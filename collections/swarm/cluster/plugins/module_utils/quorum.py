@@ -20,7 +20,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import verb
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action, verb
 
 PATH = "/swarm-agent/v1/quorum"
 POLL = 0.5  # seconds
@@ -83,8 +83,8 @@ class Quorum:
                 self.warnings.append(f"{node['hostname']} has come back, so it stays, as a worker with its volumes")
             elif node["id"] not in lost and node["state"] != "ready":
                 self.warnings.append(
-                    f"{node['hostname']} was alive, but has not come back. It stays in the cluster. Run `swarm init` "
-                    "to reconnect it, or `swarm host replace` if it is lost."
+                    f"{node['hostname']} was alive, but has not come back. It stays in the cluster. Run "
+                    f"{Action.INSTALL()} to reconnect it, or {Action.REPLACE_HOST(node['hostname'])} if it is lost."
                 )
         return [node["id"] for node in nodes if node["id"] in lost and node["state"] != "ready"]
 
@@ -103,7 +103,7 @@ class Quorum:
             self._promote(node_id)
         for node in self._await(lambda it: it["id"] not in ready or it["reachability"] == "reachable"):
             if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
-                self.warnings.append(f"{node['hostname']} is no manager yet; run `swarm init` when it is ready")
+                self.warnings.append(f"{node['hostname']} is no manager yet; run {Action.INSTALL()} when it is ready")
         if self._client.get("/swarm-agent/v1/offsite").get("Paused"):
             self.warnings.append(f"the off-site copy is paused, as after any restore; run {verb('offsite resume')}")
         self._client.delete(PATH)

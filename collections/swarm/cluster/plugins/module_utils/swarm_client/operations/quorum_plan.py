@@ -122,7 +122,7 @@ class Survey:
                     f"the manager {name} runs a release before 0.7, which cannot report without a quorum. If the "
                     "others are switched off for good, "
                     "run `docker --context swarm swarm init --force-new-cluster` on one manager, "
-                    "and then `swarm host replace` for each lost host."
+                    f"and then {Action.REPLACE_HOST('HOST')} for each lost host."
                 )
 
     def _without_managers(self) -> Refusal:
@@ -132,7 +132,7 @@ class Survey:
         workers = [name for name, it in self.members.items() if "Address" in it and not it["Error"]]
         if not workers:
             return Refusal(
-                f"{broken}no host that answers can become the manager. Use `swarm restore`; see {DISASTERS_PAGE}."
+                f"{broken}no host that answers can become the manager. Use {Action.RESTORE()}; see {DISASTERS_PAGE}."
             )
         return Refusal(
             f"{broken}no manager is left, so only a state backup can bring the cluster back. To use the newest one "
@@ -232,7 +232,7 @@ class Survey:
             )
             return {"action": FORGET, "host": host, "lost_hosts": hosts, "lines": [line]}
         raise Refusal(
-            f"the cluster has a quorum, as {host} confirms. For a host that is lost, use `swarm host replace`."
+            f"the cluster has a quorum, as {host} confirms. For a host that is lost, use {Action.REPLACE_HOST('HOST')}."
         )
 
     def _is_host_of(self, name: str, node: Json) -> bool:
@@ -256,7 +256,7 @@ class Survey:
         found = [f"{name}: {it['Error']}" for name, it in self.members.items() if it["Error"]]
         found += [
             f"{name} is not in this state. Run `docker --context swarm swarm leave --force` on it, "
-            f"and then `swarm init`."
+            f"and then {Action.INSTALL()}."
             for name, it in self.members.items()
             if it["NodeID"] not in {node["ID"] for node in nodes}
         ]
@@ -264,7 +264,7 @@ class Survey:
             if names := [name for name in outside if self._is_host_of(name, node)]:
                 found.append(
                     f"{names[0]} runs, but is no member any more. Data on its disk is not used. It stays in the "
-                    "inventory, and `swarm init` adds it again."
+                    f"inventory, and {Action.INSTALL()} adds it again."
                 )
             elif node["ID"] in machines:
                 found.append(

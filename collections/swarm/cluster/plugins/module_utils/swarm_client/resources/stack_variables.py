@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
+from ..rules.remedies import Action
 
 PATH = "/swarm-agent/v1/variables"
 _SHORTEST = 6  # characters; many variables share a value such as "false" by chance
@@ -120,7 +121,7 @@ def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_r
     try:
         client.post(f"{PATH}/{stack}", {"Set": values, "Remove": changes.removed, "User": user, "DryRun": dry_run})
     except ApiError as error:
-        too_old = "stored variables need release 0.7 on all hosts; run `swarm upgrade`"
+        too_old = f"stored variables need release 0.7 on all hosts; run {Action.UPGRADE()}"
         raise ClientError(too_old if error.status == 404 else error.reason) from None
 
 

@@ -27,6 +27,8 @@ class Action(enum.Enum):
     INSTALL = "`swarm init`", "site.yml"
     UPGRADE = "`swarm upgrade`", "playbooks/upgrade.yml"
     RECOVER = "`swarm recover`", "playbooks/recover.yml"
+    RESTORE = "`swarm restore`", "playbooks/restore.yml"
+    ACTIVATE_HOST = "`swarm host activate {}`", "playbooks/drain.yml -e swarm_node={} -e swarm_availability=active"
     ADD_HOST = "`swarm host add`", "playbooks/add_nodes.yml"
     REMOVE_HOST = "`swarm host rm`", "playbooks/remove_node.yml"
     REBOOT_HOST = "`swarm host reboot`", "playbooks/reboot.yml"

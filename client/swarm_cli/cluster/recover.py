@@ -45,7 +45,10 @@ def recover(client: Client, console: Console, lost: str, node: str, empty: bool,
             if warning not in obstacles[entry.volume]:
                 console.print(f"  Warning: {warning}")
     if possible := [entry for entry in plan if not obstacles[entry.volume]]:
-        console.print(f"All later changes are lost. {lost} must be switched off: if it is only cut off, its tasks run.")
+        if any(entry.way is not Way.ADOPT for entry in possible):
+            console.print(
+                f"All later changes are lost. {lost} must be switched off: if it is only cut off, its tasks run."
+            )
         ask_consent(f"Recover {counted(len(possible), 'volume')}?", given=yes)
     for entry in possible:
         try:

@@ -11,7 +11,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.objects import ManagerStatus, Node, NodeStatus, Service
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.model.volume.volume_messages import DataOrigin, Found, VolumeReport
+from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node import quorum
 from swarm_client.api.errors import ClientError
@@ -48,10 +48,18 @@ class Hosts(LeaderClient):
         for volume in bench.store.view().all(Volume):
             if volume.state is VolumeState.ARRIVING:
                 await bench.change(Volume, volume.id, state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+                await self.renew_marker(volume)
         for host in ("host2", "host3"):
             if len(bench.orders(host)) == 1:
                 await bench.finish(host, error=self.error)
         return await super().answer(method, target, payload)
+
+    async def renew_marker(self, volume):
+        """An owner that adopts its own data marks it with the new generation."""
+        if host := self.bench.store.view().get(HostVolumes, volume.node_id):
+            marker = Marker(volume.id, volume.generation, MarkerState.OPEN)
+            found = [replace(it, marker=marker) if it.name == volume.name else it for it in host.report.volumes]
+            await self.bench.change(HostVolumes, host.id, report=replace(host.report, volumes=found))
 
     async def plan(self, **options):
         return await asyncio.to_thread(Recovery(self, [LOST], timeout=3, **options).plan)
@@ -204,10 +212,35 @@ async def test_a_node_that_is_up_stays(hosts, monkeypatch):
 
 
 async def test_data_on_the_successor_is_not_replaced_by_a_backup(hosts):
-    report = VolumeReport(volumes=[Found("db", size=5)])
+    report = VolumeReport(volumes=[Found("db", size=5), Found("wal", size=5)])
     await hosts.bench.store.update(lambda tx: tx.create(HostVolumes(id="host3", report=report)))
-    with pytest.raises(ClientError, match="host3 has data of volume db"):
+    with pytest.raises(ClientError, match=r"host3 has data of volume db.*\nhost3 has data of volume wal"):
         await hosts.run(successors=NEW)
+    assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)}
+
+
+async def test_a_successor_with_the_lost_nodes_disk_keeps_its_data(hosts):
+    found = [Found(name, size=5, marker=Marker(name, 1, MarkerState.OPEN)) for name in ("db", "wal")]
+    await hosts.bench.store.update(lambda tx: tx.create(HostVolumes(id="host3", report=VolumeReport(volumes=found))))
+    done = await hosts.run(successors=NEW)
+    assert done["lines"][:2] == [f"Volume {name} is on host3, with the data that host3 has." for name in ("db", "wal")]
+    assert not any("are lost" in line for line in done["plan"]["lines"])
+    assert owners(hosts) == {"db": ("host3", 2), "wal": ("host3", 2)} and not hosts.has_lost_node()
+
+
+async def test_a_refusal_names_the_drained_host_that_could_take_the_volume(hosts):
+    await hosts.bench.power("host3", "down")
+    await hosts.bench.change(Node, "host2", spec=NodeSpec(role="worker", availability="drain"))
+    refusal = (await hosts.plan())["refusals"][0]
+    assert "no other node accepts tasks (host2 is drained)" in refusal
+    assert "drain.yml -e swarm_node=host2 -e swarm_availability=active" in refusal
+
+
+async def test_a_dump_gets_no_advice_about_hosts(hosts):
+    await hosts.constrain("app", "node.hostname==host1")
+    hosts.bench.snapshots["db"][:] = [replace(hosts.bench.snapshots["db"][0], dump=True)]
+    refusal = (await hosts.plan())["refusals"][0]
+    assert "its backup is a dump" in refusal and "replace_node" not in refusal
 
 
 async def test_a_service_does_not_follow_without_its_unmanaged_data(hosts):

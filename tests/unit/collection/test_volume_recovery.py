@@ -170,6 +170,14 @@ async def test_a_running_hosts_data_is_adopted_whatever_the_repository_says(
     assert (volume(upgraded).node_id, volume(upgraded).origin) == (SPARE, DataOrigin.ADOPT)
 
 
+async def test_an_adoption_announces_no_loss(upgraded, repository, capsys):
+    report = VolumeReport(volumes=[Found("data", marker=Marker("v", 1, MarkerState.OPEN))])
+    await upgraded.store.update(lambda tx: tx.update(replace(tx.get(HostVolumes, SPARE), report=report)))
+    await asyncio.to_thread(main, ["--host", f"unix://{upgraded.path}", "volume", "recover", "lost", "--yes"])
+    said = capsys.readouterr().out
+    assert "data: recovered on spare" in said and "are lost" not in said
+
+
 @pytest.mark.parametrize("front_end", ["command", "swarm_volume", "swarm_recovery"])
 @pytest.mark.parametrize(
     ("status", "body"),

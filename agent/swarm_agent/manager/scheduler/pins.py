@@ -166,7 +166,7 @@ def why_closed(volume: Volume, owner: Node | None) -> str:
     if owner is None:
         return (
             f"volume {volume.name} was on {volume.hostname}, which was removed from the cluster; "
-            "restore it with swarm volume recover, or choose other data with swarm volume adopt"
+            f"restore it with swarm volume recover {volume.hostname}, or choose other data with swarm volume adopt"
         )
     if node_is_lost(owner):
         return f"volume {volume.name} is on {volume.hostname}, which is down; the task starts when the node returns"

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator.tasks import new_task, replicas_of
-from swarm_agent.manager.predicates import has_ended, is_live, mode_of, occupies_node
+from swarm_agent.manager.predicates import has_ended, is_live, mode_of, node_is_lost, occupies_node
 from swarm_agent.manager.scheduler.filters import Demand, explain, objections
 from swarm_agent.manager.scheduler.node_set import NodeInfo, NodeSet
 from swarm_agent.manager.scheduler.pins import StoreLedger, owned
@@ -110,5 +110,11 @@ class Room:
         """Why no other node can take these tasks, with one node as an example."""
         other = next((info for info in self._nodes.by_load if info.id != source), None)
         if other is None:
-            return "no other node accepts tasks"
+            return f"no other node accepts tasks{self._name_drained(source)}"
         return f"no other node can run its tasks ({other.node.description.hostname}: {self.refusal(tasks, other.id)})"
+
+    def _name_drained(self, source: str) -> str:
+        """Name another node that is up but drained, in parentheses; "" if there is none."""
+        others = [info.node for info in self._nodes.nodes.values() if info.id != source and not node_is_lost(info.node)]
+        drained = [node.description.hostname for node in others if node.spec.availability == "drain"]
+        return f" ({min(drained)} is drained)" if drained else ""

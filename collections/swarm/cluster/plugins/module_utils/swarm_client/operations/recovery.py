@@ -157,32 +157,38 @@ class Recovery:
         successor = self._successor(lost)
         is_due = lost["id"] in self._successors and (successor is None or self._lacks_handover(lost, successor))
         if lost["id"] not in self._successors:
-            return [recovery_plan.with_way_out(volume) for volume in self._listed(lost, "", is_due)]
+            return self._listed(lost, "", is_due, recovery_plan.advise_host(lost, self._living()))
         if successor is None:
             return self._listed(lost, "", is_due)
-        self._refuse_own_data(lost, successor)
         preferred = self._listed(lost, successor["id"], is_due)
+        self._refuse_own_data(lost, successor, adopted={it["name"] for it in preferred if it["intact"]})
         if not any(volume["problem"] or volume["warnings"] for volume in preferred):
             return preferred
         chosen = self._listed(lost, "", is_due)
         named = {volume["name"]: volume for volume in preferred}
         return chosen if any(is_worse(named.get(it["name"], it), it) for it in chosen) else preferred
 
-    def _listed(self, lost: Json, target: str, awaits_successor: bool) -> list[Json]:
-        """The plan, after each new owner has read the repository."""
+    def _listed(self, lost: Json, target: str, awaits_successor: bool, advice: str = "") -> list[Json]:
+        """The plan, after each new owner has read the repository. `advice` is for a volume that no host can take."""
         found = volume_recovery.search_backups(self._jobs, lost["id"], target, self._cluster_plan(lost, target))
-        return [recovery_plan.volume_entry(entry, lost, time.time(), awaits_successor) for entry in found]
+        return [recovery_plan.volume_entry(entry, lost, time.time(), awaits_successor, advice) for entry in found]
 
-    def _refuse_own_data(self, lost: Json, successor: Json) -> None:
-        """A host that has only left the cluster and joined it again still has its volumes."""
+    def _refuse_own_data(self, lost: Json, successor: Json, adopted: set[str]) -> None:
+        """Refuse to replace data of the successor that the cluster does not recognize as a volume's current data."""
+        refusals, host = [], successor["hostname"]
         for volume in volumes.owned_by(self._client, lost["id"]):
-            if any(it["NodeID"] == successor["id"] and not it.get("ID") for it in volume["Copies"]):
-                name, host = volume["Name"], successor["hostname"]
-                adopt, recover = verb(f"volume adopt {name} {host} --force"), verb(f"volume recover {lost['id']}")
-                raise ClientError(
-                    f"{host} has data of volume {name}, which may be newer than any backup. Keep it with {adopt}, "
-                    f"or take the backup with {recover}. Then run this again."
+            name = volume["Name"]
+            has_data = any(it["NodeID"] == successor["id"] and not it.get("ID") for it in volume["Copies"])
+            if has_data and name not in adopted:
+                adopt = verb(f"volume adopt {name} {host} --force")
+                refusals.append(
+                    f"{host} has data of volume {name}, which may be newer than any backup. To keep it, run {adopt}."
                 )
+        if refusals:
+            recover = verb(f"volume recover {lost['id']}")
+            raise ClientError(
+                "\n".join([*refusals, f"To take the backups instead, run {recover}. Then run this again."])
+            )
 
     def _without_images(self) -> dict[str, str]:
         if volumes.level_of(self._client) < _IMAGE_LEVEL:

@@ -126,9 +126,9 @@ def tied_services(
 # --- volumes and images ----------------------------------------------------------------------------------------------
 
 
-def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bool) -> Json:
+def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bool, advice: str) -> Json:
     """One volume of the plan. `found` is the cluster's own plan for it. A successor that has not joined yet may be the
-    only node that can take the volume, so until then a lack of nodes is no problem."""
+    only node that can take the volume, so until then a lack of nodes is no problem. Otherwise it gets `advice`."""
     backup = found.snapshot
     if backup is None or (not found.node_id and backup.hostname == lost["hostname"]):
         backup = Backup(id="")
@@ -140,8 +140,10 @@ def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bo
         problem = found.lack or ("no backup of it was found" if found.configured else "it has no backups")
     elif backup.dump:
         problem = "its backup is a dump, which only you can load"
+    elif awaits_successor:
+        problem = ""
     else:
-        problem = "" if awaits_successor else found.problem
+        problem = f"{found.problem}; {advice}" if found.problem and advice and not found.node_id else found.problem
     return {
         "name": found.volume,
         "generation": found.generation,
@@ -158,12 +160,12 @@ def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bo
     }
 
 
-def with_way_out(entry: Json) -> Json:
-    """Add advice for a volume that has a backup, but no host to go to."""
-    if not entry["problem"] or not entry["backup"] or entry["node_id"]:
-        return entry
-    advice = f"for a new server with the old one's labels, use {Action.REPLACE_HOST(entry['lost'])}"
-    return {**entry, "problem": f"{entry['problem']}; {advice}"}
+def advise_host(lost: Json, living: Sequence[Json]) -> str:
+    """Say how to get a host for a volume that has a backup, but no host to go to."""
+    advice = f"for a new server with the old one's labels, use {Action.REPLACE_HOST(lost['hostname'])}"
+    if inactive := [node["hostname"] for node in living if node["availability"] != "active"]:
+        return f"to let {inactive[0]} accept tasks, use {Action.ACTIVATE_HOST(inactive[0])}; {advice}"
+    return advice
 
 
 def is_worse(entry: Json, other: Json) -> bool:
@@ -195,7 +197,7 @@ def make_plan(
     lines += [_service_line(service) for service in services]
     lines += notes + image_lines(imageless)
     lines += [f"Node {node['id']} ({node['hostname']}) is removed." for node in nodes if node["role"]]
-    if any(not volume["problem"] for volume in volumes):
+    if any(not volume["problem"] and not volume["intact"] for volume in volumes):
         lines.append("All changes after each backup are lost. The lost hosts must stay switched off.")
     return {
         "nodes": [{key: node[key] for key in ("id", "hostname", "role")} for node in nodes],

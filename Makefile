@@ -20,7 +20,7 @@ INVENTORY = inventories/lab$(if $(LAB_NAME),-$(LAB_NAME)).yml
 PYTEST := $(BIN)/pytest -q
 # Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.
 BY_FILE := --dist loadfile --no-loadscope-reorder
-IN_LABS := $(PYTEST) -n 5 --as-cores-allow $(BY_FILE)
+IN_LABS := $(PYTEST) -n $$(( $$(nproc) < 4 ? $$(nproc) + 1 : 5 )) --as-cores-allow $(BY_FILE)
 # Overloaded hosts can lose requests, so the tests that count them under load run alone.
 LOAD   := tests/lab/test_rolling_load.py
 # Without root, a step that needs it is left out. The summary then lists the tests that were skipped.

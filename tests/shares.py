@@ -16,14 +16,15 @@ import sys
 from collections.abc import Collection, Iterator, Mapping
 
 from tests import durations, summary
+from tests.admission import CORES
 from tests.suites import suite_of
 from tests.support.checked_out import ROOT, commit_number
 
 NUMBERS = (1, 2, 3, 4, 5, 6, 7)
-LABS = 5
-"""The most files that run side by side. admission.py lets only as many begin as the cores have time for."""
+LABS = min(CORES + 1, 5)
+"""The most files that run side by side. admission.py alone admits too many, because busy files have idle phases."""
 USUAL_LABS = 3
-"""How many those are on average, with two cores."""
+"""How many files run side by side with two cores."""
 
 COUNTING = (
     "tests/lab/test_rolling_load.py",

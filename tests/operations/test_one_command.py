@@ -20,6 +20,7 @@ from swarm_agent import __version__
 from tests.support.labkit import Lab
 from tests.support.laptop import COMMIT, Laptop, ended
 from tests.support.playbooks import play
+from tests.support.quiet_faults import time_to_restart
 from tests.support.upgrading import Load, containers
 from tests.support.waiting import eventually
 
@@ -238,7 +239,8 @@ def test_the_commands_for_the_cluster_work_from_afar(laptop: Laptop) -> None:
 def test_the_next_version_from_git_upgrades_the_hosts(laptop: Laptop, lab: Lab) -> None:
     laptop.install_from_git(__version__, NEXT_VERSION)
     before = containers(lab)
-    laptop.run("swarm upgrade")
+    with time_to_restart(lab.host("host1")):
+        laptop.run("swarm upgrade")
     assert set(hosts(laptop, "agent").values()) == {NEXT_VERSION} and containers(lab) == before
     laptop.run(f"{laptop.programs}/python -m zipfile --extract {laptop.folder}/*.whl ~/earlier")
     assert "Upgrade the command first" in laptop.run("PYTHONPATH=~/earlier swarm init", code=1).err

@@ -24,7 +24,7 @@ NAMES = (
 
 
 @contextmanager
-def _time_to_restart(manager):
+def time_to_restart(manager):
     """An agent has three heartbeats to restart. With the default of 5 s, that is too little on a busy machine."""
     manager.docker("swarm update --dispatcher-heartbeat 15s")
     try:
@@ -69,7 +69,7 @@ class QuietFaults(Faults):
         witness = self._witness(leader.name)
         before = self._task_ids(witness)
         read_only = failures.read_only(leader, failures.STATE)
-        with _time_to_restart(witness), self.noticed("storage", [leader.name], read_only):
+        with time_to_restart(witness), self.noticed("storage", [leader.name], read_only):
             eventually(lambda: not nodes(witness)[leader.name]["ManagerStatus"].get("Leader"), WAIT)
             leader.exec("systemctl restart swarm-agent", timeout=WAIT)
             assert "cannot write to" in leader.exec("swarmctl status").out

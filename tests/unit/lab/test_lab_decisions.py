@@ -6,6 +6,7 @@ import ipaddress
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,22 @@ def there(**machines: str) -> dict[str, hosts.Machine]:
 
 def wanted(*names: str) -> dict[str, str]:
     return dict.fromkeys(names, "new")
+
+
+def test_hosts_are_removed_one_at_a_time(tmp_path, monkeypatch):
+    """Engine 20.10.24 can deadlock when two containers leave a network at once."""
+    steps = []
+
+    def remove(_home, name):
+        steps.append(f"begin {name}")
+        time.sleep(0.02)
+        steps.append(f"end {name}")
+
+    monkeypatch.setattr(hosts, "machines", lambda _home: there(host1="running", host2="running"))
+    monkeypatch.setattr(hosts, "_remove", remove)
+    monkeypatch.setattr(hosts, "docker", lambda *_arguments: "")
+    assert hosts.remove_all(Home(tmp_path))
+    assert steps == ["begin host1", "end host1", "begin host2", "end host2"]
 
 
 # --- addresses -------------------------------------------------------------------------------------------------------

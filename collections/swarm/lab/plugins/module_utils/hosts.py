@@ -208,8 +208,9 @@ def remove_all(home: Home) -> bool:
     """Remove every container, volume and network of this lab. Returns whether anything was removed."""
     with home.locked():
         names = sorted(machines(home))
-        with ThreadPoolExecutor(4) as pool:
-            list(pool.map(lambda name: _remove(home, name), names))
+        # One at a time: Debian 12's engine can deadlock when two containers leave a network at once (moby/moby#46661).
+        for name in names:
+            _remove(home, name)
         label = f"label=swarmlab.id={home.identity}"
         networks = docker("network", "ls", "--quiet", "--filter", label).split()
         volumes = docker("volume", "ls", "--quiet", "--filter", label).split()

@@ -65,6 +65,36 @@ async def test_a_forward_auth_is_also_asked_about_the_path_that_the_task_gets(ri
     assert doorman.seen == ["/api/admin?a=1", "/admin?a=1"]
 
 
+async def test_a_guarded_route_below_a_stripped_one_strips_the_outer_prefix(rig):
+    inner = {"routes.in.path": "/app/admin", "routes.in.basic_auth": "staff", "routes.in.redirect": "/app/admin/"}
+    labels = {"path": "/app", "strip_path": "true", "routes.direct.path": "/admin"} | inner | API
+    await rig.serve(routes=labelled(labels, users=USERS))
+    answer = await rig.json("shop.test", "/app/admin/users?a", headers=[*basic("bob"), ("X-Forwarded-Prefix", "/x")])
+    assert answer["path"] == "/admin/users?a"
+    assert [value for name, value in answer["headers"] if "prefix" in name] == ["/app"]
+    async with rig.request("shop.test", "/app/admin?a", headers=basic("bob")) as response:
+        assert response.headers["Location"] == "/app/admin/?a"
+    expected = dict.fromkeys(("/app/admin", "/app/admin/users", "/admin/users", "/api/admin", "/api//%41dmin"), 401)
+    expected |= dict.fromkeys(("/app//admin", "/app/%61dmin", "/app/ADMIN", "/app/x/../admin", "/app/;x/admin"), 400)
+    expected |= {"/app/users": 200, "/app/admins": 200}
+    assert {path: (await rig.raw(f"GET {path} HTTP/1.0\r\nHost: shop.test"))[0] for path in expected} == expected
+
+
+async def test_an_open_route_below_a_stripped_one_lifts_only_the_guard_of_that_one(rig):
+    inner = {"routes.hooks.path": "/api/hooks", "routes.export.path": "/api/admin/export"}
+    await rig.serve(routes=labelled(ADMIN | API | inner | {"routes.api.allow": NOBODY}))
+    expected = {"/api/users": 403, "/api/hooks": 200, "/api/admin/export": 403, "/admin/export": 403}
+    assert {path: await status(rig, path) for path in expected} == expected
+
+
+async def test_the_forward_auth_of_an_inner_route_is_asked_about_that_routes_address(rig, doorman):
+    inner = {"routes.in.path": "/api/admin", "routes.in.forward_auth": "http://login/staff"}
+    await rig.serve(routes=labelled(API | inner, authorizer=LOGIN))
+    for path in ("/api/admin/x?a=1", "/admin/x?a=1"):
+        assert await status(rig, path, headers=[("X-Badges", "/staff")]) == 200
+    assert doorman.seen == ["/api/admin/x?a=1"] * 2
+
+
 # --- random routes ---------------------------------------------------------------------------------------------------
 
 SERVICES, REQUESTS = 40, 60  # requests for each service
@@ -81,11 +111,12 @@ def draw_routes(rng, service, ports):
     """Labels as a user could write them, so further routes inherit guards or turn them off."""
     names = (f"www.{service}.test", f"www.{service}.test", f"*.{service}.test")
     places = {(rng.choice(names), draw_path(rng, 2)) for _ in range(rng.randint(2, 6))}
+    places |= {(host, path + draw_path(rng, 2)) for host, path in sorted(places) if rng.random() < 0.5}
     labels = {}
     for number, (host, path) in enumerate(rng.sample(sorted(places), len(places))):
         own = {"host": host, "path": path or "/"}
         if path and rng.random() < 0.5:
-            own["strip_path"] = "true"
+            own["strip_path"] = rng.choice(("true", "true", "true", "false"))
         if rng.random() < 0.3:
             own["port"] = str(rng.choice(ports))
         for guard, values in GUARDS.items():
@@ -129,12 +160,17 @@ def chosen(routes, host, path):
 
 
 def protecting(routes, host, path):
-    """The guards of a task's path: those of the most specific routes that would bring it there."""
+    """The guards of a task's path: those of the most specific routes that would bring it there.
+
+    A route that strips an outer prefix outranks only the routes that strip the same one."""
     reachable = [it for it in routes if chosen(routes, host, it.path) is it]
-    depths = {it: 0 if it.rules.strip_path else len(it.path) for it in reachable}
-    bringing = [it for it in reachable if it.rules.strip_path or is_below(path, it.path)]
-    deepest = max((depths[it] for it in bringing), default=0)
-    return {guard for it in bringing if depths[it] == deepest for guard in guards_of(it)}
+    bringing = [it for it in reachable if is_below(it.stripped_prefix + path, it.path)]
+    found = set()
+    for route in bringing:
+        depths = [len(it.task_prefix) for it in bringing if it.stripped_prefix in ("", route.stripped_prefix)]
+        if len(route.task_prefix) == max(depths):
+            found |= guards_of(route)
+    return found
 
 
 @pytest.mark.usefixtures("doorman")
@@ -164,7 +200,7 @@ async def test_no_request_reaches_a_guarded_path_without_passing_its_guard(rig):
                     assert guards_of(route) | protecting(on[answer["task"]], host, reading) <= held, case
                 outcomes["passed a guard" if guards_of(route) else "open"] += 1
             elif route is not None and path == plain and guards_of(route) <= held:
-                received = path.removeprefix(route.path) if route.rules.strip_path else path
+                received = path.removeprefix(route.stripped_prefix)
                 (peers,) = (peers for peers in on.values() if route in peers)
                 # A wildcard's route applies the wildcard's guards to all its names.
                 hosts = {host, route.host.replace("*", "any")}

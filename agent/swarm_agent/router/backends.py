@@ -23,9 +23,10 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from swarm_agent.model.network.rows import HTTP_PORT
-from swarm_agent.model.routing.guard_cover import Cover, covers, wildcard_of
+from swarm_agent.model.routing.guard_cover import Cover, covers
 from swarm_agent.model.routing.route_messages import HttpRoute, OwnProxy, RouteTable, TaskListener
 from swarm_agent.model.routing.route_rules import NO_RULES
+from swarm_agent.model.routing.routes import wildcard_of
 
 from .guards import NO_TASK, guards, unambiguous, user_list
 from .plan import Plan, SharedPorts, listener_of
@@ -141,8 +142,8 @@ def _changes(route: HttpRoute) -> Iterator[str]:
         yield f"{redirect} {literal(rules.redirect)}%[pathq,bytes({len(exact)})] if {{ path -m str {exact} }}"
         if not rules.needs_tasks:
             yield f"{redirect} {literal(rules.redirect.removesuffix('/'))}%[pathq,bytes({length})]"
-    if rules.strip_path:
-        yield f"http-request set-header X-Forwarded-Prefix {literal(route.path)}"
-        yield rf"http-request replace-path '^.{{{length}}}/*(.*)' '/\1'"
+    if prefix := route.stripped_prefix:
+        yield f"http-request set-header X-Forwarded-Prefix {literal(prefix)}"
+        yield rf"http-request replace-path '^.{{{len(prefix)}}}/*(.*)' '/\1'"
     for name, value in rules.headers:
         yield f"http-after-response {f'set-header {name} {literal(value)}' if value else f'del-header {name}'}"

@@ -6,11 +6,10 @@ task will get. The rules of a cover's guards carry its condition, `when`. For th
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from swarm_agent.model.routing.guard_cover import Cover
+from swarm_agent.model.routing.guard_cover import Cover, normalize_path
 from swarm_agent.model.routing.route_messages import HttpRoute
 from swarm_agent.model.routing.route_rules import ForwardAuth
 
@@ -49,16 +48,12 @@ def _one_reading(path: str) -> tuple[str, ...]:
     )
 
 
-def _plain(path: str) -> str:
-    return re.sub(r"[./]*/", "/", f"{path.lower()}/")
-
-
 def unambiguous(route: HttpRoute, neighbours: Iterable[HttpRoute], guarded: Iterable[HttpRoute]) -> Iterator[str]:
     """Near a guard, refuse each request that a server could take for one of another route, or for a signed-in one."""
     yield rf"{_AMBIGUOUS} unless {{ req.fhdr(host) -m reg '^[A-Za-z0-9._-]+(:[0-9]*)?$' }} {{ path_beg / }}"
     yield from _one_reading("path")
-    own = _plain(route.path)
-    others = [(one.host, _plain(one.path)) for one in neighbours]
+    own = normalize_path(route.path)
+    others = [(one.host, normalize_path(one.path)) for one in neighbours]
     inner = {(host, path) for host, path in others if path.startswith(own) and path != own}
     if inner:
         yield _TIDY
@@ -93,13 +88,13 @@ def guards(route: HttpRoute, covers: Sequence[Cover]) -> Iterator[str]:
     """All addresses are checked first, then the passwords, and then the forward auths."""
     checks = [_GuardCheck(route)]
     if covers:
-        strip = f'regsub("^.{{{len(route.path) if route.rules.strip_path else 0}}}/*",/)'
+        strip = f'regsub("^.{{{len(route.stripped_prefix)}}}/*",/)'
         yield f"http-request set-var(req.received) 'path,{strip}'"
         yield f"http-request set-var(req.received_uri) 'pathq,{strip}'"
         yield from (*_one_reading("var(req.received)"), _TIDY)
     for number, cover in enumerate(covers):
         yield from _matching(f"cover{number}", cover)
-        stripped = literal(cover.owner.path) if cover.owner.rules.strip_path else ""
+        stripped = literal(cover.owner.stripped_prefix) if cover.owner.rules.strip_path else ""
         checks.append(
             _GuardCheck(cover.owner, f" {{ var(req.cover{number}) -m found }}", f"{stripped}%[var(req.received_uri)]")
         )
@@ -123,7 +118,7 @@ def guards(route: HttpRoute, covers: Sequence[Cover]) -> Iterator[str]:
 
 def _matching(name: str, cover: Cover) -> Iterator[str]:
     """Any spelling of the prefix sets the variable `req.NAME`. Only the exact spelling of an exception is one."""
-    conditions = [f"{{ var(req.plain) -m beg {_plain(cover.prefix)} }}"]
+    conditions = [f"{{ var(req.plain) -m beg {normalize_path(cover.prefix)} }}"]
     if cover.name:
         conditions.append(f"{{ var(txn.host) -m str {cover.name} }}")
     if cover.exceptions:

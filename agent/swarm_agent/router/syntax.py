@@ -33,6 +33,7 @@ def check(table: RouteTable) -> None:
 def _texts(route: HttpRoute) -> Iterator[tuple[re.Pattern[str], str]]:
     rules = route.rules
     yield from ((_NAME, route.host), (_PATH, route.path), (_LINE, rules.redirect), (_LINE, rules.sign_in))
+    yield _PATH, rules.outer_prefix
     for listener in filter(None, (route.target, route.authorizer)):
         yield from ((ID, listener.service_id), (_WORD, listener.service_name), (_WORD, listener.name))
     yield from ((_SUBNET, subnet) for subnet in rules.allow)

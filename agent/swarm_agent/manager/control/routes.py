@@ -13,7 +13,7 @@ from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits
 from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning
-from swarm_agent.model.levels import V0_6
+from swarm_agent.model.levels import V0_6, V0_8
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.rows import HTTPS_PORT
 from swarm_agent.model.objects import Node, Secret, Service
@@ -139,6 +139,7 @@ def _bypasses(spec: ServiceSpec, wanted: Routing) -> list[PortConfig]:
 
 def guard_warnings(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str]:
     """The ports, names, routes and settings that lead around a guard, and the routes that another's guard closes."""
+    wanted = routes.fit_to_level(wanted, levels.current(view))
     by_port = [
         f"service {spec.name} also publishes its port {port.target_port}, where the guards of its routes do not apply"
         for port in _bypasses(spec, wanted)
@@ -157,6 +158,18 @@ def guard_warnings(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str
     return by_port + by_name + by_path + by_prefix + ([trust] if trust else [])
 
 
+def _announce_outer_prefixes(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str]:
+    """Name the routes whose tasks will get other paths when the cluster's level rises."""
+    if levels.current(view) >= V0_8:
+        return []
+    return [
+        f"service {spec.name}: {route.hosts[0]}{route.path} gives the tasks the whole path until all hosts are "
+        f"upgraded, and then strips {route.stripped_prefix}; to keep the whole path, set its strip_path to false"
+        for route in wanted.routes
+        if route.rules.outer_prefix
+    ]
+
+
 def warnings(view: Reader, spec: ServiceSpec) -> list[str]:
     """What the client that declares this service should be told."""
     found = []
@@ -171,7 +184,7 @@ def warnings(view: Reader, spec: ServiceSpec) -> list[str]:
             "a check needs a name that has a route, or no name and a balancer in trusted_proxies"
         )
     if (wanted := routes.routing(spec.labels)) is not None:
-        found += guard_warnings(view, spec, wanted)
+        found += guard_warnings(view, spec, wanted) + _announce_outer_prefixes(view, spec, wanted)
         if not view.find(Node, router="yes"):
             found.append(f"{wanted.hosts[0]} is not served, because {NO_ROUTER}")
     return found

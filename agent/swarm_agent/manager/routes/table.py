@@ -22,7 +22,7 @@ from swarm_agent.model.objects import Cluster, Node, Secret, Service
 from swarm_agent.model.routing.certificates import Certificate, Issuers
 from swarm_agent.model.routing.route_messages import HttpRoute, OwnProxy, Routes, RouteTable, ServedCertificate
 from swarm_agent.model.routing.route_rules import NO_RULES
-from swarm_agent.model.routing.routes import HOST, SEND_PROXY, DeclaredRoute, is_router, level_of
+from swarm_agent.model.routing.routes import HOST, SEND_PROXY, DeclaredRoute, fit_to_level, is_router, level_of
 from swarm_agent.model.service.extensions import port_addresses, publish_nodes
 from swarm_agent.store.view import Change, Reader
 
@@ -75,7 +75,7 @@ def _routes(view: Reader) -> tuple[HttpRoute, ...]:
     for service, wanted in sorted(routed(view), key=lambda pair: precedence(pair[0])):
         if is_too_new(view, service):
             continue
-        for declared in wanted.routes:
+        for declared in fit_to_level(wanted, levels.current(view)).routes:
             for route in _resolved(view, service, declared):
                 found.setdefault((route.host, route.path), route)
     return tuple(found[key] for key in sorted(found))

@@ -12,9 +12,9 @@ from ipaddress import ip_network
 from itertools import permutations
 from typing import NamedTuple
 
-from .guard_cover import wildcard_of
+from .guard_cover import is_below, takes_paths
 from .route_rules import RouteRules
-from .routes import DeclaredRoute, Routing
+from .routes import DeclaredRoute, Routing, wildcard_of
 
 
 class WayAround(NamedTuple):
@@ -52,7 +52,7 @@ def inner_routes(wanted: Routing) -> Iterator[WayAround]:
             outer = next((one for one in above if name in one.hosts), None)
             if outer is None or not outer.rules.guarded:
                 continue
-            if guards := _skipped(wanted, outer, inner, name, _task_prefix(inner)) - set(inner.own_guards):
+            if guards := _skipped(wanted, outer, inner, name, inner.task_prefix) - set(inner.own_guards):
                 yield WayAround(name + (outer.path or "/"), name + inner.path, sorted(guards))
                 break
 
@@ -63,32 +63,23 @@ def _skipped(wanted: Routing, guarded: DeclaredRoute, other: DeclaredRoute, name
     return set.intersection(*(_lacking(guarded.rules, route.rules) for route in passed))
 
 
-def _task_prefix(route: DeclaredRoute) -> str:
-    return "" if route.rules.strip_path else route.path
-
-
 def _owners(wanted: Routing, port: int, name: str, path: str) -> list[DeclaredRoute]:
     """The routes of a name whose guards apply on each way to a task's path."""
     peers = [one for one in wanted.routes if one.port == port and one.rules.needs_tasks]
     exact = [one for one in peers if name in one.hosts]
     wild = [one for one in peers if wildcard_of(name) in one.hosts]
-    serving = exact + [one for one in wild if not any(_is_below(one.path, it.path) for it in exact)]
-    matching = [one for one in serving if _is_below(path, _task_prefix(one))]
-    longest = max(map(_task_prefix, matching), key=len)
-    return [one for one in matching if _task_prefix(one) == longest]
-
-
-def _is_below(path: str, prefix: str) -> bool:
-    return f"{path}/".startswith(f"{prefix}/")
+    serving = exact + [one for one in wild if not any(is_below(one.path, it.path) for it in exact)]
+    matching = [one for one in serving if is_below(path, one.task_prefix)]
+    return [one for one in matching if not any(takes_paths(other, one) for other in matching)]
 
 
 def _may_be_below(path: str, prefix: str) -> bool:
-    return _is_below(path.lower(), prefix.lower())
+    return is_below(path.lower(), prefix.lower())
 
 
 def _spelled(route: DeclaredRoute, path: str) -> str:
     """A task's path, with its start in the route's case."""
-    prefix = _task_prefix(route)
+    prefix = route.task_prefix
     return prefix + path[len(prefix) :]
 
 
@@ -97,13 +88,13 @@ def _shared_path(one: DeclaredRoute, other: DeclaredRoute) -> str | None:
     may_share_port = one.port == other.port or 0 in (one.port, other.port)
     if not (may_share_port and one.rules.needs_tasks and other.rules.needs_tasks):
         return None
-    outer, inner = sorted((_task_prefix(one), _task_prefix(other)), key=len)
+    outer, inner = sorted((one.task_prefix, other.task_prefix), key=len)
     return inner if _may_be_below(inner, outer) else None
 
 
 def _asked_as(route: DeclaredRoute, path: str) -> str:
     """What a client asks for, so that the task gets this path."""
-    return route.path + path if route.rules.strip_path else path
+    return route.stripped_prefix + path
 
 
 def _names(wanted: Routing, route: DeclaredRoute, path: str) -> Iterator[str]:

@@ -48,6 +48,16 @@ class HttpRoute(Object, frozen=True):
     def target(self) -> TaskListener:
         return TaskListener(self.service_id, self.service_name, self.listener, self.port, self.protocol)
 
+    @property
+    def stripped_prefix(self) -> str:
+        """The start of `path` that the task does not get."""
+        return self.rules.select_stripped_prefix(self.path)
+
+    @property
+    def task_prefix(self) -> str:
+        """The rest of `path`, with which the task's paths begin."""
+        return self.path.removeprefix(self.stripped_prefix)
+
     def __repr__(self) -> str:
         return f"HttpRoute({self.host}{self.path}, {self.target}, {self.rules})"
 

@@ -60,6 +60,11 @@ class RouteRules(Object, frozen=True):
     headers: Pairs = ()  # of responses; an empty value removes one
     sign_in: str = ""  # where a browser goes when `forward_auth` answers 401
     pass_preflight: bool = False  # CORS preflights skip `basic_auth` and `forward_auth`
+    outer_prefix: str = ""  # with `strip_path`: strip only this path of a route above; needs level 6
+
+    def select_stripped_prefix(self, path: str) -> str:
+        """The start of a route's path that the task does not get."""
+        return (self.outer_prefix or path) if self.strip_path else ""
 
     @property
     def guarded(self) -> bool:

@@ -13,10 +13,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 from urllib.parse import urlsplit
+
+from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.base import Object
@@ -143,6 +145,16 @@ class DeclaredRoute(Object, frozen=True):
     rules: RouteRules = NO_RULES
     own_guards: tuple[str, ...] = ()  # the kinds that its own labels set or turn off
 
+    @property
+    def stripped_prefix(self) -> str:
+        """The start of `path` that the task does not get."""
+        return self.rules.select_stripped_prefix(self.path)
+
+    @property
+    def task_prefix(self) -> str:
+        """The rest of `path`, with which the task's paths begin."""
+        return self.path.removeprefix(self.stripped_prefix)
+
 
 class Routing(Object, frozen=True):
     """A service's labels. `secrets` hold the certificate of all its names."""
@@ -192,8 +204,59 @@ def read_routing(labels: Mapping[str, str]) -> Routing | None:
         if label in used and used.isdisjoint(guards):
             raise ValueError(f"label {label} has no effect without {' or '.join(guards)}")
     listeners: dict[tuple[int, str], str] = {}
-    found = tuple(route for name, values in declared.items() for route in _routes(name, values, listeners))
-    return _checked(Routing(found, first.get("secrets", ())))
+    found = [(name, route) for name, values in declared.items() for route in _routes(name, values, listeners)]
+    wanted = _checked(Routing(tuple(route for _, route in found), first.get("secrets", ())))
+    if not any(route.rules.strip_path for route in wanted.routes):
+        return wanted
+    unlabelled = [route for name, route in found if name and "strip_path" not in declared[name]]
+    return replace(wanted, routes=tuple(_add_outer_prefixes(wanted.routes, unlabelled)))
+
+
+def wildcard_of(host: str) -> str:
+    return f"*.{host.partition('.')[2]}"
+
+
+def _add_outer_prefixes(
+    routes: Sequence[DeclaredRoute], unlabelled: Collection[DeclaredRoute]
+) -> Iterator[DeclaredRoute]:
+    """Let each further route without the label `strip_path` strip what the route above it strips.
+
+    If that differs between its names, it becomes one route for each prefix."""
+    for route in routes:
+        if route not in unlabelled or not route.rules.needs_tasks:
+            yield route
+            continue
+        hosts_by_prefix: dict[str, list[str]] = {}
+        for host in route.hosts:
+            outer = _find_outer_route(route, host, routes)
+            while outer is not None and outer in unlabelled:
+                outer = _find_outer_route(outer, host, routes)
+            hosts_by_prefix.setdefault(outer.stripped_prefix if outer else "", []).append(host)
+        for prefix, hosts in hosts_by_prefix.items():
+            rules = replace(route.rules, strip_path=True, outer_prefix=prefix) if prefix else route.rules
+            yield replace(route, hosts=tuple(hosts), rules=rules)
+
+
+def _find_outer_route(inner: DeclaredRoute, host: str, routes: Sequence[DeclaredRoute]) -> DeclaredRoute | None:
+    """The nearest route above that leads this name to the same port. An exact name wins over its wildcard."""
+    above = [route for route in routes if inner.path.startswith(f"{route.path}/")]
+    exact = [route for route in above if host in route.hosts]
+    serving = exact or [route for route in above if wildcard_of(host) in route.hosts]
+    peers = [route for route in serving if route.port == inner.port and route.rules.needs_tasks]
+    return max(peers, key=lambda route: len(route.path), default=None)
+
+
+def fit_to_level(wanted: Routing, level: int) -> Routing:
+    """The routes as a cluster of this level serves them. An older router would strip an inner route's whole path."""
+    if level >= levels.V0_8:
+        return wanted
+    return replace(wanted, routes=tuple(map(_drop_outer_prefix, wanted.routes)))
+
+
+def _drop_outer_prefix(route: DeclaredRoute) -> DeclaredRoute:
+    if not route.rules.outer_prefix:
+        return route
+    return replace(route, rules=replace(route.rules, strip_path=False, outer_prefix=""))
 
 
 def _own_guards(values: dict[str, Any]) -> dict[str, Any]:

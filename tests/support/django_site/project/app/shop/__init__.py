@@ -1,0 +1,1 @@
+"""A small shop whose releases can be bad."""

@@ -51,6 +51,7 @@ ROWS = (
     ("A/model/* A/store/* A/manager/level_raiser.py tests/releases/*", "upgrade_from_release"),
     ("A/node/* A/raft/* A/store/*", "managers failures linearizability"),
     ("A/router/* A/model/routing/*", "router router_* real_servers"),
+    ("A/*trial* A/*/standby.py A/manager/orchestrator/verdicts.py A/*/tallies.py L/deploy/progress.py", "bad_releases"),
     ("A/*floating* U/router_address.py L/rules/router_vrrp.py", "floating_address failover"),
     ("A/*volume* L/*/volume* S/*volume*", "volumes volume_hosts rounds"),
     ("A/worker/*", "worker_engine task_files task_mounts engines"),

@@ -20,6 +20,9 @@ services:
         condition: service_completed_successfully
     deploy:
       replicas: 2
+      update_config:                  # all replicas switch to a new version at once
+        parallelism: 0
+        order: start-first
       labels:
         swarm.http.host: ${SITE:-notes.test}
 

@@ -26,6 +26,7 @@ import msgspec
 
 from swarm_agent.manager.allocator.core import Allocator
 from swarm_agent.manager.control.services import next_run
+from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.orchestrator.rebalancer import Rebalancer
 from swarm_agent.manager.orchestrator.tasks import may_run_on
@@ -114,7 +115,10 @@ class World:
     async def lead(self) -> None:
         """A manager becomes leader."""
         assert not self.leader
-        self.leader.append(Orchestrator(self.store, clock=clock, rng=self.rng, is_connected=self.is_connected))
+        self.reports = HostReports()
+        self.leader.append(
+            Orchestrator(self.store, clock=clock, rng=self.rng, is_connected=self.is_connected, reports=self.reports)
+        )
         self.leader.append(Rebalancer(self.store, clock=clock, rng=self.rng))
         if self.placing:
             self.leader += [Allocator(self.store, clock=clock), Scheduler(self.store, clock=clock)]

@@ -74,6 +74,7 @@ class Task:
         self.seen = []
         self.proceed = asyncio.Event()
         self.frozen = False
+        self.failing = {"/fail"}
         self._runner = web.ServerRunner(web.Server(self._answer), shutdown_timeout=0.01)
 
     async def start(self, address="127.0.0.1"):
@@ -105,7 +106,7 @@ class Task:
         headers = [(name.lower(), value) for name, value in request.headers.items()]
         peer = request.transport.get_extra_info("peername")[1]
         about = {"task": self.name, "path": request.path_qs, "size": size, "headers": headers, "peer": peer}
-        return web.json_response(about, status=500 if request.path == "/fail" else 200)
+        return web.json_response(about, status=500 if request.path in self.failing else 200)
 
 
 class Paths:
@@ -179,8 +180,13 @@ class Rig:
         def publish(report):
             self.report = report
 
-        self.report = RouterReport()
-        self.router = Router(self.plane, self.folder / "state", lambda: self.node_key, publish, lambda: self.site)
+        def publish_trials(report):
+            self.findings = report.findings
+
+        self.report, self.findings = RouterReport(), {}
+        self.router = Router(
+            self.plane, self.folder / "state", lambda: self.node_key, publish, publish_trials, lambda: self.site
+        )
         await self.router.start()
 
     async def close(self):

@@ -75,7 +75,7 @@ RULES: dict[Place, dict[str, AccessRule]] = {
         extensions.DEPENDS_ON: reference(references.dependencies),
         **_free("swarm.task.", "shm_size compose links start_within"),  # links resolve on the task's own networks
         **_free("swarm.job.", "cron missed overlap"),
-        **_free("swarm.", "update.place_within update.max_down rebalance"),
+        **_free("swarm.", "update.place_within update.max_down update.check rebalance"),
         **_free("swarm.publish.", "addresses ports nodes"),  # they only narrow the ports, whose check reads them
         **_of_routes(),
         backups.REPOSITORY: privilege(references.repository),

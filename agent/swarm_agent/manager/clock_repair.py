@@ -46,7 +46,7 @@ PAST: dict[type[Any], tuple[str, ...]] = {
     Task: ("created_at", "updated_at", "status.timestamp", "update"),
     Service: (
         "updated_at", "scheduled_to", "rebalance", "job_status.last_execution", "update_status.started_at",
-        "update_status.completed_at",
+        "update_status.completed_at", "answer_check.started_at",
     ),
     Node: ("updated_at", "renewed_at"),
     Volume: ("updated_at", "arriving_since", "move.started_at", "move.phase_at", "last_move.ended_at"),

@@ -37,6 +37,7 @@ from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
 from .root_rotation import RootRotation
 from .routes import table as route_table
+from .routes import trial_orders
 from .routes.certificate_loop import CertificateLoop
 from .routes.routers import RouterStates
 from .row_signing import RowSigning
@@ -49,7 +50,14 @@ log = logging.getLogger(__name__)
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
-FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED, proof_orders.FEED, image_loop.FEED]
+FEEDS: list[Feed] = [
+    trial_orders.FEED,
+    route_table.FEED,
+    volume_orders.FEED,
+    backup_orders.FEED,
+    proof_orders.FEED,
+    image_loop.FEED,
+]
 """What the hosts get besides Welcome and Assignments."""
 
 
@@ -78,7 +86,9 @@ class Leader:
         # Tasks pass through the loops in this order. Only the first must start before the others.
         self._loops: list[BackgroundLoop | Orchestrator] = [
             ClockRepair(store, clock=clock, restart=restart),
-            Orchestrator(store, clock=clock, rng=rng, is_connected=self.dispatcher.is_connected),
+            Orchestrator(
+                store, clock=clock, rng=rng, is_connected=self.dispatcher.is_connected, reports=self.dispatcher.reports
+            ),
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),

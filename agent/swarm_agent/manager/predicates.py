@@ -11,8 +11,10 @@ from functools import cached_property
 
 from swarm_agent.model.host.checks import Effect, effect_on
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.store.view import Reader
 
 # Tuples, most frequent state first: the scheduler checks every task, and hashing an enum is slower.
 _LIVE = (TaskState.RUNNING, *(state for state in TaskState if state.rank <= TaskState.COMPLETE.rank))
@@ -138,6 +140,12 @@ def is_drained(node: Node | None) -> bool:
 def node_is_lost(node: Node | None) -> bool:
     """Whether the node is down or was removed. A node in an unknown state (after a leader change) is not lost."""
     return node is None or node.status.state == "down"
+
+
+def serving_routers(view: Reader) -> list[Node]:
+    """The routers that are up and serve a table, and so answer challenges. An error may concern only a later table."""
+    states = ((node, view.get(RouterState, node.id)) for node in view.find(Node, router="yes"))
+    return [node for node, state in states if state is not None and state.report.digest and not node_is_lost(node)]
 
 
 def evicts_tasks(node: Node | None) -> bool:

@@ -14,6 +14,8 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | the off-site copy; proofs of backups; backups before migrations; the search for backups |
 | | | access keys; the variables of stacks; the ancestors of a deployment's commit |
 | | | the early transfer of images |
+| 6 | 0.8 | checks of a new version's answers; the switch of all replicas at once; the inputs of a deployment |
+| | | routes below a stripped route |
 """
 
 from __future__ import annotations
@@ -23,9 +25,9 @@ import msgspec
 from .base import api_name
 from .objects import Node
 
-V0_3, V0_4, V0_5, V0_6, V0_7 = 1, 2, 3, 4, 5
+V0_3, V0_4, V0_5, V0_6, V0_7, V0_8 = 1, 2, 3, 4, 5, 6
 
-CURRENT = 5
+CURRENT = 6
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
 
 UPGRADE = "upgrade this host with `swarm upgrade` or the playbook swarm.cluster.upgrade"

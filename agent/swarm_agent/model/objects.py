@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import enum
 from typing import ClassVar
 
 import msgspec
@@ -114,6 +115,22 @@ class UpdateStatus(Object, frozen=True):
     message: str = ""
 
 
+class CheckState(enum.StrEnum):
+    CHECKING = "checking"
+    PASSED = "passed"
+    FAILED = "failed"
+
+
+class AnswerCheck(Object, frozen=True):
+    """How a routed service's new version has answered (manager/orchestrator/trials.py). Swarm has no such field."""
+
+    state: CheckState = always(lambda: CheckState.CHECKING)
+    evidence: str = always(str)
+    started_at: str = always(str)
+    at_once: bool = False  # all replicas switch together
+    rechecks: bool = False  # it has failed without a version to return to, and passes when the tasks answer
+
+
 class JobStatus(Object, frozen=True):
     job_iteration: Version = always(Version)
     last_execution: str = ""
@@ -127,6 +144,7 @@ class Service(Declared, frozen=True):
     endpoint: Endpoint = always(Endpoint)
     update_status: UpdateStatus | None = None
     job_status: JobStatus | None = None
+    answer_check: AnswerCheck | None = None  # from level 6 on
     # Changes only when the spec changes. Each task records the version that it was created from.
     # (A default value, not a factory, because only plain defaults are omitted from the API's JSON.)
     spec_version: Version = msgspec.field(default=Version(), name="_SpecVersion")
@@ -187,6 +205,7 @@ class Task(Stored, frozen=True):
     generic_resources: list[GenericResource] = []
     job_iteration: Version | None = None
     volumes: None = always(lambda: None)  # cluster volumes are not supported; engines 23+ emit this field
+    standby: bool = False  # from level 6 on: routers give it no visitors (manager/orchestrator/standby.py)
     # Internal: the service as it was when the task was created.
     spec_version: Version | None = msgspec.field(default=None, name="_SpecVersion")
     service_name: str = msgspec.field(default="", name="_ServiceName")

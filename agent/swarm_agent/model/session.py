@@ -22,6 +22,7 @@ from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskS
 from .report.encryption_stages import EncryptionStage
 from .report.host_use import HostUse
 from .routing.route_messages import RouterNews, Routes
+from .routing.trials import TrialOrders, TrialReport
 from .volume.volume_messages import NeededImage, VolumeOrders, VolumeReport
 
 T = TypeVar("T")
@@ -212,6 +213,7 @@ FromNode = (
     | ProofReport
     | ImageReport
     | CheckReport
+    | TrialReport
 )
 ToNode = (
     Welcome
@@ -226,6 +228,7 @@ ToNode = (
     | BackupOrders
     | ProofOrders
     | ImageOrders
+    | TrialOrders
 )
 
 encode_message = msgspec.msgpack.Encoder().encode

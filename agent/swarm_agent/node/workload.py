@@ -23,6 +23,7 @@ from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.host.checks import LINK
 from swarm_agent.model.image.image_copies import ImageOrders
 from swarm_agent.model.routing.route_messages import RouterNews, Routes
+from swarm_agent.model.routing.trials import TrialOrders
 from swarm_agent.model.session import Assignments, Prefetch, Welcome
 from swarm_agent.model.volume.volume_messages import VolumeOrders
 from swarm_agent.pki.files import NodeCertificate
@@ -101,9 +102,14 @@ class Workload:
         self.handlers[Prefetch] = lambda message: self.worker.prefetch(message.needed)
         self.handlers[VolumeOrders] = self.volumes.order
         self.router = Router(
-            self.data_plane, folder.router, lambda: certificate().key, lambda it: news.publish(RouterNews(report=it))
+            self.data_plane,
+            folder.router,
+            lambda: certificate().key,
+            lambda it: news.publish(RouterNews(report=it)),
+            news.publish,
         )
         self.handlers[Routes] = lambda message: self.router.assign(message.table)
+        self.handlers[TrialOrders] = self.router.trials.order
         self.handlers[BackupOrders] = self.backups.order
         self.handlers[ProofOrders] = self.proofs.order
         self.started = False

@@ -24,6 +24,7 @@ from .syntax import page, spellings
 FOLDER = Path("/run/swarm-router")  # the systemd unit names it too
 FIRST_SLOTS = 128
 LATENCY_TABLE = "latency"
+PATH_TABLE = "paths"
 WAIT = 50  # seconds that a request waits for a task; many load balancers give up after 60
 MAX_WAITING, MAX_WAITING_IN_ALL = 500, 2000  # requests for one backend, and for all
 CLOSED_SOCKET = "closed.sock"
@@ -121,8 +122,8 @@ class Frame:
     def text(self, servers: Mapping[str, Iterable[Server]]) -> str:
         """The whole configuration, with these servers in the backends."""
         lines = [f"# Written by swarm-agent.\nglobal\n  description {self.digest}", self._sections, *self.user_lists]
-        slots = ((slot_name(slot), "tasks", ()) for slot in range(self.slots))
-        for name, defaults, rules in (*slots, *((one.name, one.defaults, one.rules) for one in self.own)):
+        slots = ((slot_name(slot), "tasks", (_COUNT_PATH,)) for slot in range(self.slots))
+        for name, defaults, rules in (*slots, *((one.name, one.defaults, _list_rules(one)) for one in self.own)):
             lines += [f"backend {name} from {defaults}", *(f"  {rule}" for rule in rules)]
             lines += [f"  server {server.name} {server.options}" for server in servers.get(name, ())]
         return "\n".join(lines) + "\n"
@@ -401,6 +402,11 @@ class Frame:
         return frontend + _section("backend later_questions from common", "option http-server-close", server)
 
 
+def _list_rules(backend: OwnBackend) -> tuple[str, ...]:
+    has_requests_for_tasks = backend.listener is not None and backend.defaults == "tasks"
+    return (*backend.rules, _COUNT_PATH) if has_requests_for_tasks else backend.rules
+
+
 def _section(*lines: str) -> str:
     return "\n  ".join(lines) + "\n"
 
@@ -415,6 +421,9 @@ _LOG_FORMAT = (
     '"host":"%[var(txn.host),json(utf8s)]","path":"%[var(txn.path),json(utf8s)]","status":%ST,"bytes":%B,"ms":%Ta,'
     '"service":"%[var(txn.route),field(3,:)]","task":"%[srv_name,field(1,.)]","end":"%ts"}'
 )
+
+# For tallies.py. It comes after the guards: HAProxy 2.6 has three counters, and an unknown login needs this one.
+_COUNT_PATH = f"http-request track-sc1 path,crc32,concat(:,txn.route) table {PATH_TABLE}"
 
 _DISPATCH = ("use_backend %[var(txn.route),field(1,:)]", "default_backend router")
 
@@ -454,6 +463,9 @@ _UNAVAILABLE = "%[be_name,nbsrv,iif(does not accept connections,has no running t
 _TASKS = f"""\
 backend {LATENCY_TABLE} from common
   stick-table type string len 72 size 200k store http_req_cnt
+
+backend {PATH_TABLE} from common
+  stick-table type string len 64 size 20k expire 1h store conn_cur,http_req_cnt,http_fail_cnt
 
 backend logins from common
   stick-table type binary len 32 size 20k expire 10m

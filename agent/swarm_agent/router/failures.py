@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from swarm_agent.model.routing.routes import PORT, PROTOCOL
+from swarm_agent.model.routing.trials import Tally
 
 from .plan import Server
 
@@ -40,8 +41,8 @@ class Failures:
         self._totals: dict[tuple[str, str, str], _Answers] = {}
         self._streaks: dict[str, _Streak] = {}
 
-    def add(self, pid: str, servers: str, now: float) -> None:
-        """Add an answer to `show stat`."""
+    def add(self, pid: str, servers: str, now: float) -> dict[str, Tally]:
+        """Add an answer to `show stat`. Returns each task's requests since the last one, by its id."""
         head, *lines = servers.splitlines() or [""]
         columns = [head.split(",").index(name) for name in _COLUMNS] if lines else []
         totals, growth = {}, dict[str, _Answers]()
@@ -52,6 +53,11 @@ class Failures:
             growth[row[1]] = _Answers(*(so_far + max(0, total - before) for so_far, total, before in parts))
         self._totals = totals
         self._streaks = {name: _next(self._streaks.get(name, _Streak()), new, now) for name, new in growth.items()}
+        tallies: dict[str, Tally] = {}
+        for name, new in growth.items():
+            task_id, failed = name.partition(".")[0], new.errors + new.invalid + new.unconnected
+            tallies[task_id] = tallies.get(task_id, Tally()) + Tally(sum(new), failed)
+        return tallies
 
     def is_suspect(self, server: Server) -> bool:
         """Whether the task has had requests, and has never given a good answer."""

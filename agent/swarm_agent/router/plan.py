@@ -10,7 +10,7 @@ import itertools
 import re
 import zlib
 from collections.abc import Container, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from swarm_agent.model.network.addresses import ip_of, is_ipv4
@@ -62,6 +62,24 @@ class Server:
 
 
 @dataclass(frozen=True, slots=True)
+class Standby:
+    """The ids of the `tasks` that get no visitors, and the listeners that trials probe. The `usable` tasks stand in if
+    a listener has no others, so a router that has lost the leader during an update still serves afterwards."""
+
+    tasks: frozenset[str] = frozenset()
+    usable: frozenset[str] = frozenset()
+    probed: frozenset[TaskListener] = frozenset()
+
+    def select(self, servers: tuple[Server, ...]) -> tuple[Server, ...]:
+        """Return the servers that get visitors."""
+        admitted = tuple(server for server in servers if server.task_id not in self.tasks)
+        return admitted or tuple(server for server in servers if server.task_id in self.usable)
+
+
+_NO_STANDBY = Standby()
+
+
+@dataclass(frozen=True, slots=True)
 class Plan:
     """`servers` has an entry for each `TaskListener.key`, and `problems` for those whose tasks cannot be used."""
 
@@ -72,6 +90,7 @@ class Plan:
     leaving: bool  # load balancers should stop using this host
     shared_ports: SharedPorts
     aside: bool = False  # load balancers should prefer other routers (stepping_aside.py)
+    probed: Mapping[str, tuple[Server, ...]] = field(default_factory=dict)  # as `servers`, with those on standby
 
     def lost(self, unreached: Container[str]) -> list[str]:
         """The keys of the listeners whose tasks all have one of these addresses."""
@@ -93,7 +112,9 @@ def listener_of(proxy: OwnProxy) -> TaskListener:
     return TaskListener(proxy.service_id, proxy.service_name, f"_{proxy.published}", protocol=protocol)
 
 
-def plan(table: RouteTable, tables: NetworkTables, node: Node, *, aside: bool = False) -> Plan:
+def plan(
+    table: RouteTable, tables: NetworkTables, node: Node, *, aside: bool = False, standby: Standby = _NO_STANDBY
+) -> Plan:
     """The active tasks of each listener, for the router on `node`: those that it reaches, or else all."""
     rows: dict[str, list[tuple[str, EndpointRow]]] = {}
     for owner, row in tables.endpoints:
@@ -103,24 +124,29 @@ def plan(table: RouteTable, tables: NetworkTables, node: Node, *, aside: bool = 
     listeners |= {route.authorizer for route in table.routes if route.authorizer is not None}
     guarded = {(route.service_id, route.port) for route in table.routes if route.rules.guarded}
     proxies = tuple(proxy for proxy in table.own_proxies if node_satisfies(proxy.nodes, node))
-    servers, problems = {}, {}
-    for listener in listeners:
+    servers, probed, problems = {}, {}, {}
+    for listener in listeners | standby.probed:
         found = []
         for owner, row in rows.get(listener.service_id, ()):
             try:
                 found.append(_routed(listener, owner, row, tables, guarded))
             except _Unusable as reason:
                 problems[listener.key] = str(reason)
-        servers[listener.key] = _ordered(found)
+        if listener in listeners:
+            servers[listener.key] = _ordered(found)
+        if listener in standby.probed:  # its route may still belong to another service
+            probed[listener.key] = _ordered(found)
     for proxy in proxies:
         found = [_published(proxy, owner, row, tables) for owner, row in rows.get(proxy.service_id, ())]
         servers[listener_of(proxy).key] = _ordered(found)
     leaving = node.spec.availability == "drain" or LEAVING in node.spec.labels
-    problems = {key: text for key, text in problems.items() if not servers[key]}
+    problems = {key: text for key, text in problems.items() if servers.get(key) == ()}
     shared_ports = _shared_ports(table, servers)  # of all tasks, so that a broken path causes no reload
+    if standby.tasks:
+        servers = {key: standby.select(tasks) for key, tasks in servers.items()}
     if tables.unreached:
         servers = {key: _reached(tasks, tables.unreached) or tasks for key, tasks in servers.items()}
-    return Plan(table, servers, problems, proxies, leaving, shared_ports, aside)
+    return Plan(table, servers, problems, proxies, leaving, shared_ports, aside, probed)
 
 
 def _reached(servers: Iterable[Server], unreached: Container[str]) -> tuple[Server, ...]:

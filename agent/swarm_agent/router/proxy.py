@@ -20,6 +20,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.model.routing.route_messages import OwnProxy, RouteTable, ServedCertificate
+from swarm_agent.model.routing.trials import Tally
 
 from . import config, files
 from .backends import RouteBackends, is_for_tasks, slot_name
@@ -153,10 +154,15 @@ class Proxy:
             traffic.service_name, traffic.tasks = names[service_id], counts[service_id]
         return found
 
-    async def read_failures(self) -> None:
-        """Bring `failures` up to date. Raises OSError."""
-        if self.process is not None:
-            self.failures.add(self.process.pid, await self._runtime.ask("show stat -1 4 -1"), time.monotonic())
+    async def read_failures(self) -> dict[str, Tally]:
+        """Bring `failures` up to date, and return each task's requests since the last call. Raises OSError."""
+        if self.process is None:
+            raise NotRunning("HAProxy does not run")
+        return self.failures.add(self.process.pid, await self._runtime.ask("show stat -1 4 -1"), time.monotonic())
+
+    async def read_failing_paths(self) -> str:
+        """Return the counters of the paths that have had failures. Raises OSError."""
+        return await self._runtime.ask(f"show table {config.PATH_TABLE} data.http_fail_cnt gt 0")
 
     async def _count(self, process: Process) -> None:
         if process.frame:
@@ -266,15 +272,18 @@ class Proxy:
         for name, server in wanted.items():
             if name not in self._servers:
                 await self._runtime.change(f"add server {name} {server.options}", "New server registered")
-            if not self._servers.get(name):
-                await self._runtime.change(f"enable server {name}")
-                self._servers[name] = True
-        if (routes := self._backends.map_lines(plan, self._slots.of)) != self._routes:
+        joining = [f"enable server {name}" for name in wanted if not self._servers.get(name)]
+        leaving = [
+            f"disable server {name}" for name, enabled in self._servers.items() if enabled and name not in wanted
+        ]
+        if (routes := self._backends.map_lines(plan, self._slots.of)) == self._routes:
+            await self._runtime.change_together(joining + leaving)  # so that two versions do not serve side by side
+        else:
+            await self._runtime.change_together(joining)
             await self._runtime.replace_map(self.site.routes, routes)
             self._routes = routes
-        for name in [name for name, enabled in self._servers.items() if enabled and name not in wanted]:
-            await self._runtime.change(f"disable server {name}")
-            self._servers[name] = False
+            await self._runtime.change_together(leaving)
+        self._servers = dict.fromkeys(self._servers, False) | dict.fromkeys(wanted, True)
         if plan.table.certificates != self._installed:
             await self.certificates.install(plan.table.certificates)
             self._installed = plan.table.certificates

@@ -25,6 +25,7 @@ from swarm_agent.dataplane.consumers import Consumers, Subscription
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingState, RouterReport, RouteTable
+from swarm_agent.model.routing.trials import TrialOrders, TrialReport
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.paths.rows import RouterHealth
@@ -37,6 +38,7 @@ from .proxy import Proxy, ProxyError
 from .sealed import SealedFile
 from .statistics import Traffic
 from .stepping_aside import Comparison, RouterDecision
+from .trials import Trials
 
 log = logging.getLogger(__name__)
 
@@ -87,7 +89,8 @@ def this_host() -> Site:
 
 
 class Router:
-    """`folder` keeps the sealed files. `node_key` returns the node's private key. `publish` reports to the leader."""
+    """`folder` keeps the sealed files. `node_key` returns the node's private key. `publish` and `publish_trials`
+    report to the leader."""
 
     def __init__(
         self,
@@ -95,6 +98,7 @@ class Router:
         folder: Path,
         node_key: Callable[[], str],
         publish: Callable[[RouterReport], None],
+        publish_trials: Callable[[TrialReport], None],
         site: Callable[[], Site] = this_host,
     ) -> None:
         self._plane = plane
@@ -111,7 +115,7 @@ class Router:
         self._dismissed = False  # the leader has said that this host is no router
         self._subscription: Subscription | None = None
         self._generation = 0
-        self._inputs: tuple[RouteTable | None, NetworkTables | None, Welcome | None] = (None, None, None)
+        self._inputs: tuple[object, ...] = (None,) * 4
         self._failures_due = 0.0
         self._plan: Plan | None = None
         self._port_tests = connections.PortTests()
@@ -123,6 +127,7 @@ class Router:
         self._floating: FloatingAddress | None = None
         self._floating_due = 0.0
         self._wake = asyncio.Event()
+        self.trials = Trials(self, publish_trials, self._wake.set)
         self._busy = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -143,6 +148,16 @@ class Router:
         async with self._busy:
             return await self._proxy.statistics()
 
+    async def read_counters(self) -> None:
+        """Read how each task has answered since the last call. Raises OSError if HAProxy does not answer."""
+        async with self._busy:
+            self.trials.count(await self._proxy.read_failures())
+
+    async def read_failing_paths(self) -> str:
+        """Return the counters of the paths that have had failures. Raises OSError if HAProxy does not answer."""
+        async with self._busy:
+            return await self._proxy.read_failing_paths()
+
     # --- start, stop and input ---------------------------------------------------------------------------------------
 
     async def start(self) -> None:
@@ -157,6 +172,7 @@ class Router:
     async def stop(self, *, leave: bool) -> None:
         """HAProxy keeps serving, unless the host leaves its cluster."""
         await end(*self._tasks)
+        await self.trials.stop()
         if self._subscription is not None:
             self._subscription.close()
         if leave:
@@ -168,6 +184,8 @@ class Router:
     def assign(self, table: RouteTable | None) -> None:
         """Serve the leader's table. None: this host is no router."""
         self._table, self._dismissed = table, table is None
+        if table is None:
+            self.trials.order(TrialOrders())
         self._wake.set()
 
     def welcome(self, message: Welcome) -> None:
@@ -223,6 +241,7 @@ class Router:
         except ProxyError as failure:
             error = str(failure)
         self._acknowledge(generation)
+        self.trials.advance(wanted.probed)
         cut_off = self._plane.paths.cut_off(tables)
         await self._abort_hopeless(before or wanted, wanted, tables, cut_off)
         self._lost = wanted.lost(cut_off) if cut_off else []
@@ -261,9 +280,8 @@ class Router:
     async def _read_failures(self) -> None:
         if time.monotonic() >= self._failures_due:
             self._failures_due = time.monotonic() + FAILURES_PERIOD
-            async with self._busy:
-                with contextlib.suppress(OSError):  # the next round reports it
-                    await self._proxy.read_failures()
+            with contextlib.suppress(OSError):  # the next round reports it
+                await self.read_counters()
 
     async def _watch_floating(self, tables: NetworkTables) -> None:
         if time.monotonic() < self._floating_due:
@@ -280,12 +298,13 @@ class Router:
 
     def _planned(self, table: RouteTable, tables: NetworkTables) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
-        inputs, aside = (table, tables, self._welcome), self._decision.aside
+        inputs, aside = (table, tables, self._welcome, self.trials.standby), self._decision.aside
         has_news = any(new is not old for new, old in zip(inputs, self._inputs, strict=True))
         if self._plan is None or has_news or aside != self._plan.aside:
             if table is not self._inputs[0]:
                 syntax.check(table)
-            new = plan(table, tables, self._welcome.node if self._welcome is not None else Node(), aside=aside)
+            node = self._welcome.node if self._welcome is not None else Node()
+            new = plan(table, tables, node, aside=aside, standby=self.trials.standby)
             self._inputs, self._plan = inputs, self._plan if new == self._plan else new
         return self._plan
 

@@ -59,6 +59,11 @@ class Runtime:
             raise Rejected(" ".join(answer.split()) or "no answer")
         return answer
 
+    async def change_together(self, commands: Iterable[str]) -> None:
+        """Send commands in as few requests as possible. Raises Rejected unless all answers are empty."""
+        for lines in _payloads(commands):
+            await self.change(";".join(lines.splitlines()))
+
     async def process(self) -> Process:
         info = dict(line.partition(": ")[::2] for line in (await self.ask("show info")).splitlines())
         if "Pid" not in info:

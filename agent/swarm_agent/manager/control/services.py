@@ -11,14 +11,25 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.manager.allocator import ports
-from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of
+from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of, update_state
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented, concerning
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_6, V0_7
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
-from swarm_agent.model.objects import Config, Endpoint, JobStatus, Network, Secret, Service, UpdateStatus, Version
+from swarm_agent.model.objects import (
+    CheckState,
+    Config,
+    Endpoint,
+    JobStatus,
+    Network,
+    Secret,
+    Service,
+    UpdateStatus,
+    Version,
+)
+from swarm_agent.model.routing.trials import begin_check
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import CRON, bound_ports, publish_addresses
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
@@ -115,14 +126,7 @@ def update_service(
     if rollback == "previous":
         changed = _rolled_back(service, tx.now)
     else:
-        changed = replace(
-            service,
-            spec=spec,
-            spec_version=service.version,
-            previous_spec=volume_rules.for_rollback(service.spec, spec),
-            previous_spec_version=service.spec_version,
-            update_status=None,
-        )
+        changed = with_new_spec(service, spec, tx.now)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service, shares_routes=shares_routes)
     volume_rules.check_service(tx, changed.spec)
@@ -132,6 +136,26 @@ def update_service(
     capacity.check_tasks(tx, changed.spec, service.spec)
     changed = next_run(service, changed, tx.now)
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))
+
+
+def with_new_spec(service: Service, spec: ServiceSpec, now: str) -> Service:
+    """Return the service after a user's update. A version whose answers have not passed their check does not become
+    the target of a rollback, and its check begins again."""
+    check, state = service.answer_check, update_state(service)
+    is_unproven = check is not None and check.state is not CheckState.PASSED and not state.startswith("rollback")
+    previous, previous_version, status = service.spec, service.spec_version, None
+    if is_unproven and state in (UpdatePhase.UPDATING, UpdatePhase.PAUSED) and service.previous_spec is not None:
+        previous, previous_version = service.previous_spec, service.previous_spec_version or Version()
+        status = UpdateStatus(state=UpdatePhase.UPDATING, message="update in progress")  # even if no task is outdated
+    return replace(
+        service,
+        spec=spec,
+        spec_version=service.version,
+        previous_spec=volume_rules.for_rollback(previous, spec),
+        previous_spec_version=previous_version,
+        update_status=status,
+        answer_check=begin_check(spec, now) if is_unproven else None,
+    )
 
 
 _PAUSES: dict[str, str] = dict(zip(ACTIVE, PAUSED_STATES, strict=True))
@@ -151,7 +175,10 @@ def pause_update(tx: Tx, term: str, *, pause: bool) -> Service:
     word = "rollback" if state.startswith("rollback") else "update"
     message = f"{word} {'paused by a user' if pause else 'in progress'}"
     status = UpdateStatus(state=state, message=message, started_at=old.started_at if pause else None)
-    return tx.update(replace(service, update_status=status))
+    check = service.answer_check
+    if check is not None and state == UpdatePhase.UPDATING:
+        check = begin_check(service.spec, tx.now)
+    return tx.update(replace(service, update_status=status, answer_check=check))
 
 
 def remove_service(tx: Tx, term: str) -> None:
@@ -166,6 +193,7 @@ def _rolled_back(service: Service, now: str) -> Service:
         service,
         spec=service.previous_spec,
         spec_version=service.previous_spec_version or Version(),
+        answer_check=None,
         previous_spec=service.spec,
         previous_spec_version=service.spec_version,
         update_status=UpdateStatus(

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
+from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.predicates import (
     ACTIVE,
     Mode,
@@ -23,6 +24,8 @@ from swarm_agent.manager.predicates import (
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
 from swarm_agent.model.host.checks import Effect, effect_on
 from swarm_agent.model.objects import Cluster, Node, Service, Task
+from swarm_agent.model.routing.routes import HOST
+from swarm_agent.model.routing.trials import TrialReport
 from swarm_agent.model.service.extensions import DEPENDS_ON
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
@@ -40,6 +43,7 @@ from .service_plan import MAX_PLAN_CHANGES, ServicePlan
 from .services import plan_global, plan_replicated
 from .stop_first import is_unplaceable
 from .tasks import Cause, is_waiting
+from .trials import TrialStep, is_in_trial
 from .update import UpdateMemory
 from .volumes import affected_services
 
@@ -55,16 +59,18 @@ _FILLING = (Cause.SCALE, Cause.NODE, Cause.JOB)
 """Causes of tasks that replace no other task, so nothing waits for them to run."""
 
 
-def plan_service(plan: ServicePlan, memory: UpdateMemory) -> None:
-    """Plan one reconciliation step for a service of any mode."""
+def plan_service(plan: ServicePlan, memory: UpdateMemory, reports: Mapping[str, TrialReport]) -> None:
+    """Plan one reconciliation step for a service of any mode. `reports`: those of the routers, by node id."""
     reap_removed(plan)
+    trial = TrialStep(plan, reports, memory.since)
     match plan.mode:
         case Mode.REPLICATED:
-            plan_replicated(plan, memory)
+            plan_replicated(plan, memory, trial)
         case Mode.GLOBAL:
-            plan_global(plan, memory)
+            plan_global(plan, memory, trial)
         case Mode.REPLICATED_JOB | Mode.GLOBAL_JOB:
             plan_job(plan)
+    trial.enter_tasks()
 
 
 def _condition(node: Node) -> tuple[str, Effect]:
@@ -76,9 +82,17 @@ class Orchestrator:
     reports to this leader."""
 
     def __init__(
-        self, store: Store, *, clock: Clock, rng: random.Random, is_connected: Callable[[str], bool] = lambda _: True
+        self,
+        store: Store,
+        *,
+        clock: Clock,
+        rng: random.Random,
+        is_connected: Callable[[str], bool] = lambda _: True,
+        reports: HostReports | None = None,
     ) -> None:
         self._store = store
+        self._reports = reports or HostReports()
+        self._reports.listen(TrialReport, lambda _: self._wake_trials())
         self._reporting = Reporting(is_connected, clock)
         self._waiters: dict[str, set[str]] = {}
         """The ids of the services that wait for a dependency, by its name in lower case."""
@@ -130,6 +144,10 @@ class Orchestrator:
             elif change.kind is Cluster and (not old or not new or old.spec.orchestration != new.spec.orchestration):
                 self._services.mark_all(service.id for service in self._store.view().all(Service))
 
+    def _wake_trials(self) -> None:
+        routed = self._store.view().find(Service, routed="yes")
+        self._services.mark_all(service.id for service in routed if is_in_trial(service))
+
     def _wake_waiters(self, change: Change) -> None:
         """Plan the services whose dependencies this change may meet. Those that still wait register again."""
         obj = change.new or change.old
@@ -142,7 +160,7 @@ class Orchestrator:
 
     def _matters(self, old: Task, new: Task) -> bool:
         """Whether a task change can affect the plan. Progress from ASSIGNED to RUNNING matters only for replacement
-        tasks, and for those with volumes, which other slots may wait for."""
+        tasks, for those with volumes, which other slots may wait for, and for routed ones, which may be in a trial."""
         if old.desired_state is not new.desired_state:
             return True
         if old.node_id != new.node_id and evicts_tasks(self._store.view().get(Node, new.node_id)):
@@ -154,7 +172,8 @@ class Orchestrator:
             return service is not None and DEPENDS_ON in service.spec.labels
         if old.status.state is new.status.state:
             return False
-        return has_ended(new) or (is_running(new) and (bool(new.update or new.claims) or new.cause not in _FILLING))
+        is_awaited = bool(new.update or new.claims) or new.cause not in _FILLING or HOST in new.service_labels
+        return has_ended(new) or (is_running(new) and is_awaited)
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
         if old is not None and new is not None and effect_on(new) < effect_on(old):  # an update may wait for any host
@@ -194,7 +213,8 @@ class Orchestrator:
                 plan.remove(list(plan.tasks.values()))
                 reap_removed(plan)
             else:
-                plan_service(plan, self._memory.setdefault(service_id, UpdateMemory(since=self._started)))
+                memory = self._memory.setdefault(service_id, UpdateMemory(since=self._started))
+                plan_service(plan, memory, self._reports.latest(TrialReport))
             used = plan.room
             for need in plan.gate.needs if plan.waits else ():  # now, so that no change after this read is missed
                 self._waiters.setdefault(need.name.lower(), set()).add(service_id)

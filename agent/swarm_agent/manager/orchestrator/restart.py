@@ -48,6 +48,7 @@ from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .faults import may_write_unseen, needs_stand_in
 from .service_plan import ServicePlan
 from .slots import why_needed
+from .standby import keeps_old_tasks
 from .tasks import Cause, age_order, created_ns, is_waiting, restart_ns
 from .volumes import awaits_move, has_rival, is_bound, loses_volume
 
@@ -256,21 +257,26 @@ def _replacement(plan: ServicePlan, task: Task, cause: Cause, delay: int) -> Non
 
 def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:
     """Stop surplus tasks in a slot with several live tasks. Keep the newest one that runs, has the current spec and is
-    on a usable node. Until there is one, a running outdated task may stay next to the new one."""
+    on a usable node. Until there is one, a running outdated task may stay next to the new one. standby.py has the
+    rules for a routed service."""
     live = [task for task in plan.current(tasks) if is_live(task)]
     if len(live) < 2 or plan.mode.is_job:
         return
     fresh = [task for task in live if not plan.is_outdated(task)]
     serving = [task for task in live if _serves(plan, task)]
-    candidates = [task for task in fresh if task in serving and not _is_misplaced(plan, task)]
+    candidates = [task for task in fresh if task in serving and not task.standby and not _is_misplaced(plan, task)]
     if candidates:
         # A rebalancing move starts next to a healthy task and takes over once it runs.
         arriving = [it for it in live if it.cause == Cause.REBALANCE and not it.update and not has_ended(it)]
         kept = [*candidates[-1:], *(it for it in arriving[-1:] if it is live[-1] and not _serves(plan, it))]
+        if keeps_old_tasks(plan.service):
+            kept += [task for task in serving if task not in fresh]
     else:
         stale = [task for task in live if task not in fresh]
-        # Prefer a running task, then one on a node that is not drained, then the newest.
-        stale.sort(key=lambda task: (task in serving, not is_drained(plan.node_of(task)), age_order(task)))
+        # Prefer a running task, then one with visitors, then one on a node that is not drained, then the newest.
+        stale.sort(
+            key=lambda task: (task in serving, not task.standby, not is_drained(plan.node_of(task)), age_order(task))
+        )
         kept = [*fresh, *(task for task in stale[-1:] if task in serving or not fresh)]
     for task in live:
         if task not in kept:

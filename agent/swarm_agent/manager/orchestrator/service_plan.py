@@ -67,6 +67,7 @@ class ServicePlan:
         self.tasks: dict[str, Task] = {task.id: task for task in tx.find(Task, service_id=service.id)}
         self.room = min(room, max(BATCH_SIZE, len(self.tasks) // MAX_BATCHES))
         self.waits = False
+        self.created: set[str] = set()  # the ids of the tasks that this plan has added
         self._rng = rng
         self._is_current = is_current
         self.gate = Gate(tx, service, self.tasks.values(), now, is_current)
@@ -130,6 +131,7 @@ class ServicePlan:
         if restart_policy(task.spec).max_attempts:
             task = replace(task, attempts=count_attempts(task, self._history(task)))
         task = self.tasks[task.id] = self.tx.create(task)
+        self.created.add(task.id)
         self._created[slot_of(task, self.mode)].append(task)
         self._touch(task.id)
         return task

@@ -24,19 +24,20 @@ from .reaper import reap_history
 from .restart import heal, is_rolling_back, updatable
 from .service_plan import ServicePlan
 from .tasks import Cause, SlotKey, by_slot, constraints_of, may_run_on, replicas_of
+from .trials import TrialStep
 from .update import UpdateMemory, check_update_failures, plan_update
 
 
-def plan_replicated(plan: ServicePlan, memory: UpdateMemory) -> None:
+def plan_replicated(plan: ServicePlan, memory: UpdateMemory, trial: TrialStep) -> None:
     """Plan one reconciliation step for a replicated service."""
-    check_update_failures(plan, lambda: _filled_slots(plan), memory)
+    check_update_failures(plan, lambda: _filled_slots(plan), memory, trial)
     _scale(plan, replicas_of(plan.service))  # a rollback may just have changed it
     if plan.more:
         return
     for tasks in plan.while_room(plan.slots().values()):
         heal(plan, tasks)
     if not plan.more:
-        plan_update(plan, _filled_slots(plan), memory)
+        plan_update(plan, _filled_slots(plan), memory, trial)
         reap_history(plan)
 
 
@@ -77,12 +78,14 @@ def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
     return order[len(order) - count :][::-1]
 
 
-def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
+def plan_global(plan: ServicePlan, memory: UpdateMemory, trial: TrialStep) -> None:
     """Plan one reconciliation step for a global service."""
     nodes: dict[SlotKey, Node] = {node.id: node for node in plan.tx.all(Node)}
     slots = plan.slots()
     ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(key))}
-    check_update_failures(plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory)
+    check_update_failures(
+        plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory, trial
+    )
     service = plan.service  # a rollback may just have changed it
     for node_id, tasks in plan.while_room(slots.items()):
         node = nodes.get(node_id)
@@ -98,7 +101,7 @@ def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
     for node_id in plan.while_room(node_id for node_id in eligible if node_id not in filled):
         plan.create(Cause.NODE, node_id=node_id)
     if not plan.more:
-        plan_update(plan, {node_id: filled[node_id] for node_id in eligible if node_id in filled}, memory)
+        plan_update(plan, {node_id: filled[node_id] for node_id in eligible if node_id in filled}, memory, trial)
         reap_history(plan)
 
 

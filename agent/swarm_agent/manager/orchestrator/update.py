@@ -21,6 +21,8 @@ Unlike in Swarm, a new task also counts as a failure if it finds no node in time
 minutes by default). Swarm's update waits forever. A start-first task that only its own predecessor keeps from a node
 replaces it stop-first (stop_first.py).
 
+A routed service's new version must also answer (trials.py). Its task counts as running when it gets visitors.
+
 No slot starts while a dependency is unmet (dependencies.py). A job that has failed for good fails the update.
 
 Tasks with managed volumes are always replaced stop-first, and not while a volume would keep the new task waiting.
@@ -46,7 +48,7 @@ from swarm_agent.manager.predicates import (
     update_state,
     was_assigned,
 )
-from swarm_agent.model.objects import Task, UpdateStatus, Version
+from swarm_agent.model.objects import CheckState, Task, UpdateStatus, Version
 from swarm_agent.model.service.extensions import place_within
 from swarm_agent.model.specs import UpdateConfig
 from swarm_agent.model.states import TaskState
@@ -61,6 +63,7 @@ from .service_plan import ServicePlan
 from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
+from .trials import TrialStep
 from .volumes import replaces_in_place, update_obstacle
 
 ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
@@ -79,9 +82,20 @@ class UpdateMemory:
     failed: dict[str, str] = field(default_factory=dict)
 
 
-def check_update_failures(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory) -> None:
-    """Pause the update or roll it back if too many of its tasks failed. Call this before replacing failed tasks,
-    because a rollback changes the spec of their replacements."""
+def check_update_failures(
+    plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory, trial: TrialStep
+) -> None:
+    """Pause the update or roll it back if its trial or too many of its tasks failed. Call this before replacing failed
+    tasks, because a rollback changes the spec of their replacements."""
+    _check_tasks(plan, slots, memory)
+    if why := trial.judge():
+        config = update_config(plan.service)
+        if config.failure_action != "continue":
+            _pause_or_roll_back(plan, plan.service.update_status or UpdateStatus(), config, why)
+    trial.release_tasks()
+
+
+def _check_tasks(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory) -> None:
     service = plan.service
     status = service.update_status
     if status is None or status.state not in ACTIVE or not status.started_at:
@@ -109,7 +123,7 @@ def check_update_failures(plan: ServicePlan, slots: Callable[[], Slots], memory:
         _pause_or_roll_back(plan, status, config, next(reversed(memory.failed.values())))
 
 
-def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
+def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, trial: TrialStep) -> None:
     """Plan one step of the update, if any. `slots`: the slots that may be updated, with the tasks that represent them
     (see `restart.updatable`)."""
     status = plan.service.update_status
@@ -142,6 +156,8 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     starting = waiting[: max(0, parallelism - busy)]
     leaving = [task for key in starting for task in slots[key]]
     wait = wait or fault_obstacle(plan, leaving) or update_obstacle(plan, leaving) or None
+    if wait is None and _stops_first(plan, leaving, config.order) and trial.awaits_old_answers():
+        wait = f"{WAITING}a router to probe the old version"
     if wait is None:
         for key in plan.while_room(starting):
             if reason := why_needed(plan.tx, plan.service, slots[key], at_least=parallelism):
@@ -159,7 +175,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     else:
         # No task was replaced. A rollback still waits for the monitor period, so that users can see why it happened.
         done = parse_rfc3339(update_id) + watch if rollback else plan.now
-    if plan.is_due(done):
+    if plan.is_due(done) and trial.conclude(done if made else 0):
         state = UpdatePhase.ROLLBACK_COMPLETED if rollback else UpdatePhase.COMPLETED
         message = "rollback completed" if rollback else "update completed"
         if why := status.message.partition(STOP_FIRST)[2]:
@@ -215,7 +231,7 @@ def _remember(plan: ServicePlan, update_id: str, memory: UpdateMemory) -> None:
         memory.running.clear()
         memory.failed.clear()
     for task in plan.tasks.values():
-        if task.update == update_id and is_running(task) and task.id not in memory.running:
+        if task.update == update_id and is_running(task) and not task.standby and task.id not in memory.running:
             memory.running[task.id] = min(changed_ns(task), plan.now)
 
 
@@ -282,7 +298,9 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
     service = plan.service
     rollback = status.state == UpdatePhase.ROLLBACK_STARTED
     if config.failure_action == "rollback" and not rollback and service.previous_spec is not None:
+        check = service.answer_check
         plan.change_service(
+            answer_check=check if check is not None and check.state is CheckState.FAILED else None,
             spec=service.previous_spec,
             # The API always sets a spec version. If it is missing, use any version that no task has.
             spec_version=service.previous_spec_version or Version(index=service.version.index + 1),
@@ -299,11 +317,15 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
     plan.change_service(update_status=paused)
 
 
+def _stops_first(plan: ServicePlan, outdated: list[Task], order: str) -> bool:
+    return order != "start-first" or any(replaces_in_place(plan, task) for task in outdated)
+
+
 def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> None:
     """Start updating one slot: bring up a task with the current spec, in the given update order."""
     outdated = [task for task in tasks if plan.is_outdated(task)]
     ready = [task for task in tasks if is_live(task) and task not in outdated]
-    stop_first = order != "start-first" or any(replaces_in_place(plan, task) for task in outdated)
+    stop_first = _stops_first(plan, outdated, order)
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id, on_trial=plan.is_on_trial)

@@ -23,6 +23,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_labels import is_referenced
 from swarm_agent.manager.control.routes import claimants, routed
 from swarm_agent.manager.control.site_certificates import own_certificate, settings_of
+from swarm_agent.manager.predicates import serving_routers
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.levels import V0_5
@@ -43,7 +44,6 @@ from .dns_proofs import DnsProofs
 from .orders import Orders
 from .probe import NameCheck, NameVerdict
 from .records import change, issuers_of
-from .routers import serving
 from .status import source_of
 
 log = logging.getLogger(__name__)
@@ -169,7 +169,7 @@ class CertificateLoop(SingleLoop):
 
     def _start_visits(self, sources: dict[str, Provenance], settings: RouterSettings) -> None:
         view, now = self._store.view(), self._clock()
-        routers = frozenset(node.id for node in serving(view))
+        routers = frozenset(node.id for node in serving_routers(view))
         if not routers:
             return
         times = []

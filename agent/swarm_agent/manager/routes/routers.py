@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from swarm_agent.manager.feeds import HostReports
-from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.network.addresses import is_ipv4
 from swarm_agent.model.objects import Node, Service
@@ -25,12 +24,6 @@ from swarm_client.rules.words import one_line
 MAX_PROBLEMS = 200  # of one router
 MAX_TEXT = 400  # characters
 PAUSE = 0.2  # seconds between writes, so that no router floods the raft log
-
-
-def serving(view: Reader) -> list[Node]:
-    """The routers that are up and serve a table, and so answer challenges. An error may concern only a later table."""
-    states = ((node, view.get(RouterState, node.id)) for node in view.find(Node, router="yes"))
-    return [node for node, state in states if state is not None and state.report.digest and not node_is_lost(node)]
 
 
 def bounded(view: Reader, report: RouterReport) -> RouterReport:

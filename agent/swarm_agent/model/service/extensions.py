@@ -3,7 +3,7 @@
     swarm.task.*    how its containers are created (devices, privileged, pid, ipc, shm_size, runtime, gpus, socket) and
                     when they start (depends_on, start_within), and which names they see (compose, links)
     swarm.job.*     when a job runs (cron, missed, overlap)
-    swarm.update.*  how it is updated (place_within, max_down)
+    swarm.update.*  how it is updated (place_within, max_down, check)
     swarm.publish.* where its published ports are open (addresses, ports, nodes)
     swarm.rebalance whether it may be moved for balance ("off")
 
@@ -46,6 +46,7 @@ MISSED = "swarm.job.missed"
 OVERLAP = "swarm.job.overlap"
 PLACE_WITHIN = "swarm.update.place_within"
 MAX_DOWN = "swarm.update.max_down"
+ANSWER_CHECK = "swarm.update.check"
 PUBLISH_ADDRESSES = "swarm.publish.addresses"
 PUBLISH_PORTS = "swarm.publish.ports"
 PUBLISH_NODES = "swarm.publish.nodes"
@@ -70,6 +71,7 @@ _NODE_TEST = re.compile(
     r"(node\.(?:id|hostname|role|ip|platform\.os|platform\.arch)|(?:node|engine)\.labels\.[A-Za-z0-9_./-]+)"
     r"\s*(==|!=)\s*([A-Za-z0-9:_./-]+)"
 )
+_PROBE_PATH = re.compile(r"/[A-Za-z0-9._~%!$&()*+,;=:@/?-]{0,254}")
 _RUNTIME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
 
 
@@ -232,6 +234,14 @@ def read_nodes(text: str) -> tuple[str, ...]:
     return tuple(sorted(found))
 
 
+def read_answer_check(text: str) -> str:
+    """Parse a path, "on" or "off". YAML may have turned those words into "true" and "false"."""
+    word = {"true": "on", "false": "off"}.get(text, text)
+    if word not in ("on", "off") and not _PROBE_PATH.fullmatch(word):
+        raise ValueError(f"{text!r:.300} is not on, off, or a path of up to 255 ASCII characters such as /login")
+    return word
+
+
 def _one_of(*words: str) -> Callable[[str], str]:
     def read(text: str) -> str:
         if text not in words:
@@ -259,6 +269,7 @@ READERS: dict[str, Callable[[str], Any]] = {
     OVERLAP: _one_of("skip", "replace"),
     PLACE_WITHIN: read_duration,
     MAX_DOWN: read_count,
+    ANSWER_CHECK: read_answer_check,
     PUBLISH_ADDRESSES: read_addresses,
     PUBLISH_PORTS: read_bound_ports,
     PUBLISH_NODES: read_nodes,
@@ -351,6 +362,11 @@ def place_within(labels: Mapping[str, str]) -> int:
 def max_down(labels: Mapping[str, str]) -> int:
     """How many slots with volumes of their own may be down before drains and updates wait."""
     return _read(labels, MAX_DOWN, 1)
+
+
+def answer_check(labels: Mapping[str, str]) -> str:
+    """Whether routers check the answers of a new version: "off", "on", or the path to request."""
+    return _read(labels, ANSWER_CHECK, "on" if follows_compose(labels) else "off")
 
 
 def publish_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:

@@ -44,6 +44,7 @@ _ROWS = (
     *_rows(Place.SERVICE, 4, "swarm.task.compose", "swarm.task.links", "swarm.task.start_within"),
     *_rows(Place.SERVICE, 4, "swarm.update.max_down", "swarm.publish.ports"),
     *_rows(Place.SERVICE, 5, "swarm.task.pid", "swarm.task.ipc"),
+    *_rows(Place.SERVICE, 6, "swarm.update.check"),
     *_ROUTE_OPTIONS,
     *map(_name_route, _ROUTE_OPTIONS),
     *_rows(Place.SERVICE, 3, "swarm.http.certificate"),

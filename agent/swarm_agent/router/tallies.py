@@ -1,0 +1,84 @@
+"""Counts the visitors' requests to the old and the new version of a service, from HAProxy's counters (pure).
+
+A crawler can repeat a request that no version answers. So HAProxy also counts by path, and the failures of a path
+count only in proportion to the good answers that it has had, from either version.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterable, Mapping
+
+from swarm_agent.model.routing.trials import Findings, Tally, Trial
+
+HALF_LIFE = 600.0  # seconds after which a past request counts half
+BURST = 2.5  # seconds; an outage of two seconds spans this many between two readings
+FAILURES_PER_GOOD_ANSWER = 3
+
+_PATH = re.compile(r"key=(\d+:\w+):(\w+):(?=.* conn_cur=(\d+))(?=.* http_req_cnt=(\d+))(?=.* http_fail_cnt=(\d+))")
+
+
+def parse_paths(table: str, service_id: str) -> dict[str, Tally]:
+    """Return the finished requests for each of a service's paths, from the answer to `show table`."""
+    paths: dict[str, Tally] = {}
+    for path, owner, unfinished, requests, failed in _PATH.findall(table):
+        if owner == service_id:
+            finished = max(int(requests) - int(unfinished), int(failed))
+            paths[path] = paths.get(path, Tally()) + Tally(finished, int(failed))
+    return paths
+
+
+class RecentPast:
+    """The requests that each task has had lately."""
+
+    def __init__(self) -> None:
+        self._tasks: dict[str, tuple[float, float]] = {}
+        self._time = 0.0
+
+    def add(self, growth: Mapping[str, Tally], now: float) -> None:
+        """Add the requests of all tasks since the last call. A task that is missing is forgotten."""
+        weight = 0.5 ** ((now - self._time) / HALF_LIFE)
+        earlier, self._tasks, self._time = self._tasks, {}, now
+        for task_id, tally in growth.items():
+            requests, failed = earlier.get(task_id, (0.0, 0.0))
+            self._tasks[task_id] = (requests * weight + tally.requests, failed * weight + tally.failed)
+
+    def sum_up(self, task_ids: Iterable[str]) -> Tally:
+        """Return the past of these tasks together."""
+        known = [self._tasks[task_id] for task_id in task_ids if task_id in self._tasks]
+        return Tally(round(sum(requests for requests, _ in known)), round(sum(failed for _, failed in known)))
+
+
+class TrialCounts:
+    """The counts of one trial. `before`: the old tasks' past. `paths`: the failing paths at the trial's start."""
+
+    def __init__(self, before: Tally, paths: Mapping[str, Tally]) -> None:
+        self.new = self._old = self._burst = Tally()
+        self._before, self._first_paths = before, paths
+        self._blamed = 0
+        self._totals: deque[tuple[float, Tally]] = deque()  # of the last BURST seconds
+
+    def add(self, trial: Trial, growth: Mapping[str, Tally]) -> None:
+        """Add the requests of all tasks since the last call."""
+        self.new = sum((growth[task_id] for task_id in trial.new if task_id in growth), self.new)
+        self._old = sum((growth[task_id] for task_id in trial.old if task_id in growth), self._old)
+
+    def summarize(self, paths: Mapping[str, Tally], now: float) -> Findings:
+        """Return the counts. `paths`: the paths with failures, as HAProxy has them now."""
+        credible = 0
+        for path, tally in paths.items():
+            earlier = self._first_paths.get(path, Tally()).failed
+            failed = tally.failed - earlier if tally.failed >= earlier else tally.failed  # a reload empties the table
+            good = max(tally.requests - tally.failed - earlier, 0)  # a path that was failing before has no credit
+            credible += min(failed, FAILURES_PER_GOOD_ANSWER * good + (0 if earlier else 1))
+        self._blamed = max(self._blamed, min(self.new.failed, credible))
+        excused = self.new.failed - self._blamed
+        self._find_burst(self.new - Tally(excused, excused), now)
+        return Findings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
+
+    def _find_burst(self, total: Tally, now: float) -> None:
+        self._totals.append((now, total))
+        while len(self._totals) > 1 and self._totals[1][0] <= now - BURST:
+            self._totals.popleft()
+        self._burst = max(self._burst, total - self._totals[0][1], key=lambda tally: tally.failed)

@@ -1,0 +1,239 @@
+"""Carries out the leader's orders for trials: probes tasks, counts the visitors' requests, and reports both.
+
+Probes go straight to a task, so they need no credentials and appear in no statistics of the router.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import Callable, Mapping, Sequence
+from typing import Protocol
+
+import aiohttp
+from msgspec.structs import replace
+
+from swarm_agent.background import end, spawn
+from swarm_agent.model.routing.trials import (
+    IN_A_ROW,
+    NO_ANSWER,
+    PROBE_TIMEOUT,
+    Findings,
+    Probe,
+    Reply,
+    Tally,
+    Trial,
+    TrialOrders,
+    TrialReport,
+    is_failure,
+)
+
+from .plan import Server, Standby
+from .tallies import RecentPast, TrialCounts, parse_paths
+
+PERIOD = 0.5  # seconds between two counts, and at first between two probes of a failing task
+LONGEST_PAUSE = 8.0  # seconds between the probes of a task that has been failing for long
+AT_ONCE = 16  # probes of one trial
+USER_AGENT = "swarm-answer-check"
+
+
+class Counters(Protocol):
+    """The part of the router that trials use. Both methods raise OSError."""
+
+    async def read_counters(self) -> None:
+        """Pass the requests since the last reading to `Trials.count`."""
+
+    async def read_failing_paths(self) -> str:
+        """Return HAProxy's table of the paths that have had failures."""
+
+
+async def request_status(server: Server, probe: Probe) -> int:
+    """Send a probe with the headers that a visitor's request would get, and return its status or NO_ANSWER."""
+    headers = {"Host": probe.host, "User-Agent": USER_AGENT, "X-Forwarded-Host": probe.host}
+    headers |= {"X-Forwarded-Proto": "https", "X-Forwarded-For": server.source, "X-Real-IP": server.source}
+    headers |= {"X-Forwarded-Prefix": probe.prefix} if probe.prefix else {}
+    url = f"{server.protocol}://{server.address}:{server.port}{probe.path}"
+    name = probe.host if server.protocol == "https" else None
+    connector = aiohttp.TCPConnector(local_addr=(server.source, 0), ssl=False, force_close=True)
+    status = NO_ANSWER
+    with contextlib.suppress(aiohttp.ClientError, OSError):
+        async with (
+            asyncio.timeout(PROBE_TIMEOUT),
+            aiohttp.ClientSession(
+                connector=connector, max_field_size=65536, max_headers=256, auto_decompress=False
+            ) as client,
+            client.get(url, headers=headers, allow_redirects=False, server_hostname=name) as response,
+        ):
+            status = response.status
+            async with asyncio.timeout(PERIOD):  # many servers log a traceback if their client leaves early
+                while await response.content.readany():
+                    pass
+    return status
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+class _Run:
+    """One trial on this router. It calls `changed` when it has other findings."""
+
+    def __init__(self, trial: Trial, counters: Counters, past: RecentPast, changed: Callable[[], None]) -> None:
+        self.trial = trial
+        self.counts: TrialCounts | None = None
+        self.jobs: set[asyncio.Task[None]] = set()
+        self._counters, self._past, self._changed = counters, past, changed
+        self._servers: Mapping[str, Sequence[Server]] = {}
+        self._replies: dict[str, dict[int, Reply]] = {}  # by task and probe
+        self._old_replies: dict[int, Reply] = {}
+        self._surveyed: set[int] = set()
+        self._traffic = Findings()
+        self._turns = itertools.count()
+        self._room = asyncio.Semaphore(AT_ONCE)
+
+    @property
+    def findings(self) -> Findings:
+        replies = {task_id: list(by_probe.values()) for task_id, by_probe in self._replies.items()}
+        return replace(self._traffic, replies=replies, old_replies=list(self._old_replies.values()))
+
+    def inherit(self, interrupted: _Run) -> None:
+        """Keep the old version's answers to the same probes, because its tasks may be gone by now."""
+        if interrupted.trial.probes == self.trial.probes:
+            self._old_replies = dict(interrupted._old_replies)
+
+    def has_passed(self, task_id: str) -> bool:
+        """Return whether a new task has answered all probes of this router."""
+        replies = self._replies.get(task_id, {}).values()
+        return len(replies) == len(self.trial.probes) and not any(reply.failures for reply in replies)
+
+    def advance(self, servers: Mapping[str, Sequence[Server]]) -> None:
+        """Start the work that these servers make possible. `servers`: those of each listener, by its key."""
+        self._servers = servers
+        self._replies = {task_id: self._replies[task_id] for task_id in self.trial.new if task_id in self._replies}
+        busy = {job.get_name() for job in self.jobs}
+        if self.trial.counts and "count" not in busy:
+            spawn(self.jobs, self._count(), "count")
+        for index in range(len(self.trial.probes)):
+            if index not in self._surveyed and self._find(index, self.trial.old):
+                self._surveyed.add(index)
+                spawn(self.jobs, self._survey_old(index), f"old/{index}")
+            for server in self._find(index, self.trial.new):
+                reply, name = self._replies.get(server.task_id, {}).get(index), f"{server.task_id}/{index}"
+                if (reply is None or reply.failures) and name not in busy:
+                    spawn(self.jobs, self._probe_new(index, server), name)
+
+    def _find(self, index: int, task_ids: Sequence[str]) -> list[Server]:
+        servers, wanted = self._servers.get(self.trial.probes[index].listener.key, ()), set(task_ids)
+        return [server for server in servers if server.task_id in wanted and server.protocol != "h2c"]
+
+    async def _request(self, index: int, server: Server) -> int:
+        async with self._room:
+            return await request_status(server, self.trial.probes[index])
+
+    async def _probe_new(self, index: int, server: Server) -> None:
+        """Probe a task until it answers or is gone. Each failure is reported with a later answer of the old version."""
+        began, failures = _now(), 0
+        while server in self._find(index, self.trial.new):
+            status = await self._request(index, server)
+            failures = failures + 1 if is_failure(status) else 0
+            if failures:
+                await self._probe_old(index)
+            lasted = _now() - began
+            reply = Reply(index, status, failures, int(lasted), server.port)
+            self._replies.setdefault(server.task_id, {})[index] = reply
+            self._changed()
+            if not failures:
+                return
+            await asyncio.sleep(min(max(PERIOD, lasted / 100), LONGEST_PAUSE))
+
+    async def _survey_old(self, index: int) -> None:
+        """Find out whether the old version works, before a stop-first update stops it."""
+        for _attempt in range(IN_A_ROW):
+            if not await self._probe_old(index):
+                return
+            await asyncio.sleep(PERIOD)
+
+    async def _probe_old(self, index: int) -> int:
+        """Probe the next old task, and return the old version's failures in a row; 0 if it has no task."""
+        if not (servers := self._find(index, self.trial.old)):
+            return 0
+        status = await self._request(index, servers[next(self._turns) % len(servers)])
+        earlier = self._old_replies[index].failures if index in self._old_replies else 0
+        reply = self._old_replies[index] = Reply(index, status, earlier + 1 if is_failure(status) else 0)
+        self._changed()
+        return reply.failures
+
+    async def _count(self) -> None:
+        while self.trial.counts:
+            with contextlib.suppress(OSError):  # the router reports a silent HAProxy
+                await self._count_once()
+            await asyncio.sleep(PERIOD)
+
+    async def _count_once(self) -> None:
+        await self._counters.read_counters()
+        if self.counts is None:
+            self.counts = TrialCounts(self._past.sum_up(self.trial.old), await self._read_paths())
+        has_more_failures = self.counts.new.failed > self._traffic.new.failed
+        traffic = self.counts.summarize(await self._read_paths() if has_more_failures else {}, _now())
+        if has_more_failures and self.trial.probes:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(2 * PERIOD):  # the leader must know whether the old version fails too
+                    await self._probe_old(0)
+        self._traffic = traffic
+        self._changed()
+
+    async def _read_paths(self) -> dict[str, Tally]:
+        return parse_paths(await self._counters.read_failing_paths(), self.trial.service_id)
+
+
+class Trials:
+    """All trials of one router. `publish` reports to the leader, and `replan` is called when `standby` has changed."""
+
+    def __init__(self, counters: Counters, publish: Callable[[TrialReport], None], replan: Callable[[], None]) -> None:
+        self.standby = Standby()
+        self._counters, self._publish, self._replan = counters, publish, replan
+        self._orders = TrialOrders()
+        self._servers: Mapping[str, Sequence[Server]] = {}
+        self._runs: dict[str, _Run] = {}
+        self._past = RecentPast()
+
+    def order(self, orders: TrialOrders) -> None:
+        """Take the leader's complete orders."""
+        self._orders, earlier, self._runs = orders, self._runs, {}
+        for trial in orders.trials:
+            run = earlier.pop(trial.id, None) or _Run(trial, self._counters, self._past, self._report)
+            run.trial, self._runs[trial.id] = trial, run
+        for ended in earlier.values():
+            for job in ended.jobs:
+                job.cancel()
+            for run in self._runs.values():
+                run.inherit(ended)
+        self.advance(self._servers)
+        self._report()
+
+    def advance(self, servers: Mapping[str, Sequence[Server]]) -> None:
+        """Probe the tasks that the router can reach now. `servers`: those of each listener, by its key."""
+        self._servers = servers
+        for run in self._runs.values():
+            run.advance(servers)
+
+    def count(self, growth: Mapping[str, Tally]) -> None:
+        """Add each task's requests since the last call."""
+        self._past.add(growth, _now())
+        for run in self._runs.values():
+            if run.counts is not None:
+                run.counts.add(run.trial, growth)
+
+    async def stop(self) -> None:
+        await end(*(job for run in self._runs.values() for job in run.jobs))
+
+    def _report(self) -> None:
+        runs = self._runs.values()
+        self._publish(TrialReport(findings={run.trial.id: run.findings for run in runs}))
+        usable = {task_id for run in runs for task_id in (*run.trial.old, *filter(run.has_passed, run.trial.new))}
+        probed = frozenset(probe.listener for run in runs for probe in run.trial.probes)
+        held = frozenset(self._orders.standby)
+        if (standby := Standby(held, held & usable, probed)) != self.standby:
+            self.standby = standby
+            self._replan()

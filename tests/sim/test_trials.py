@@ -1,0 +1,284 @@
+"""The cluster checks a new version's answers, and can switch all replicas at once."""
+
+import asyncio
+import itertools
+
+import pytest
+
+from swarm_agent.manager.control.services import pause_update
+from swarm_agent.model import levels
+from swarm_agent.model.routing.trials import NO_ANSWER, Findings, Tally, TrialReport, trial_id
+from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
+
+from .trial_world import AT_ONCE, LABELS, ROLLING, STOP_FIRST, now, with_site
+
+CHECK = "swarm.update.check"
+in_each_order = pytest.mark.parametrize("config", [ROLLING, AT_ONCE, STOP_FIRST], ids=["rolling", "once", "stop"])
+
+
+def broken(path):
+    return 500
+
+
+def every_tenth():
+    statuses = itertools.cycle([200] * 9 + [500])
+    return lambda path: next(statuses)
+
+
+def versions_in_turn(site):
+    return [image for image, _ in itertools.groupby(image for image, _ in site.visits)]
+
+
+async def busy(site, config=ROLLING, **more):
+    await site.create(config, **more)
+    site.invite(30)
+    await asyncio.sleep(10)
+
+
+@in_each_order
+@pytest.mark.parametrize("replicas", [1, 3])
+@with_site
+async def test_no_visitor_sees_a_version_that_fails_its_probe(site, config, replicas):
+    await busy(site, config, replicas=replicas)
+    assert await site.deploy("v2", broken) == "rollback_completed"
+    assert (site.check.state, site.check.evidence) == ("failed", "/ answered 500, and the old version answered 200")
+    assert set(site.visits) == {("v1", 200)}
+    assert site.serving == ["v1"] * replicas
+
+
+@in_each_order
+@with_site
+async def test_a_version_that_fails_a_tenth_of_the_requests_is_rolled_back(site, config):
+    await busy(site, config)
+    assert await site.deploy("v2", every_tenth()) == "rollback_completed"
+    assert "failed; the old version failed none of" in site.check.evidence
+    assert site.serving == ["v1", "v1"]
+
+
+@in_each_order
+@with_site
+async def test_a_good_version_passes_with_its_evidence(site, config):
+    await site.create(config)
+    assert (site.check.state, site.check.evidence) == ("passed", "/ answered 200")
+    began = now()
+    assert await site.deploy("v2") == "completed"
+    assert now() - began < 8
+    assert site.check.evidence == "no visitors; / answered 200"
+    site.invite(30)
+    assert await site.deploy("v3") == "completed"
+    assert site.check.evidence.endswith(" requests, none failed")
+    assert len(site.servers) == 2 and site.serving == ["v3", "v3"]
+    assert [router.report.findings for router in site.routers] == [{}, {}]
+
+
+@in_each_order
+@with_site
+async def test_an_old_version_that_fails_too_blocks_nothing(site, config):
+    await busy(site, config)
+    site.versions["v1"] = broken
+    assert await site.deploy("v2", broken) == "completed"
+    assert site.check.evidence.endswith("/ answered 500, and the old version answered 500")
+
+
+@with_site
+async def test_an_outage_during_the_watch_is_not_blamed_on_the_new_version(site):
+    await busy(site, AT_ONCE)
+    await site.change("v2")
+    await site.w.until(lambda: site.serving == ["v2", "v2"])
+    site.versions = {"v1": broken, "v2": broken}
+    assert await site.settle() == "completed"
+    assert "the old version now fails too" in site.check.evidence
+
+
+@with_site
+async def test_a_crawler_that_arrives_with_the_new_version_blocks_nothing(site):
+    await site.create(AT_ONCE)
+    site.versions["v2"] = lambda path: 500 if path == "/broken" else 200
+    await site.change("v2")
+    await site.w.until(lambda: site.serving == ["v2", "v2"])
+    site.invite(20, ["/broken"])
+    assert await site.settle() == "completed"
+    assert "on paths that are not known to have worked" in site.check.evidence
+
+
+@with_site
+async def test_a_page_that_worked_before_counts(site):
+    await busy(site, AT_ONCE)
+    assert await site.deploy("v2", lambda path: 500 if path == "/b" else 200) == "rollback_completed"
+
+
+@pytest.mark.parametrize("status", [503, NO_ANSWER])
+@pytest.mark.parametrize(("seconds", "result"), [(100, "completed"), (200, "rollback_completed")])
+@with_site
+async def test_an_application_gets_time_to_start(site, status, seconds, result):
+    await site.create()
+    site.invite(1)
+    ready = now() + seconds
+    assert await site.deploy("v2", lambda path: status if now() < ready else 200) == result
+    assert {status for _, status in site.visits} == {200}
+
+
+@pytest.mark.parametrize("labels", [LABELS, LABELS | {CHECK: "off"}])
+@pytest.mark.parametrize("mode", [ServiceMode(replicated=Replicated(replicas=3)), ServiceMode(global_=Global())])
+@with_site
+async def test_all_replicas_switch_together(site, labels, mode):
+    await site.create(AT_ONCE, 3, labels, mode=mode)
+    site.invite(300)
+    assert await site.deploy("v2") == "completed"
+    assert versions_in_turn(site) == ["v1", "v2"]
+    assert len(site.servers) == 3
+
+
+@pytest.mark.parametrize("image", ["v2", "dies:3"])
+@with_site
+async def test_going_back_after_a_switch_starts_no_task(site, image):
+    await busy(site, AT_ONCE, replicas=3)
+    before = site.servers
+    assert await site.deploy(image, every_tenth()) == "rollback_completed"
+    assert site.servers == before
+    assert versions_in_turn(site) == ["v1", image, "v1"]
+
+
+@with_site
+async def test_replicas_switch_one_by_one_without_room_for_both_versions(site):
+    await site.create(AT_ONCE, 2, template={"placement": Placement(max_replicas=1)})
+    assert await site.deploy("v2") == "completed"
+    assert site.serving == ["v2", "v2"]
+    assert "switched one by one" in site.check.evidence
+
+
+@in_each_order
+@pytest.mark.parametrize("after", [0, 0.2, 1, 3])
+@pytest.mark.parametrize("version", ["good", "broken", "flaky"])
+@with_site
+async def test_a_new_leader_comes_to_the_same_result(site, config, after, version):
+    await busy(site, config)
+    site.versions |= {"broken": broken, "flaky": every_tenth()}
+    await site.change(version)
+    await asyncio.sleep(after)
+    await site.elect()
+    assert await site.settle() == ("completed" if version == "good" else "rollback_completed")
+    assert site.serving == ["good" if version == "good" else "v1"] * 2
+    assert len(site.servers) == 2
+
+
+@in_each_order
+@pytest.mark.parametrize("second", [broken, lambda path: 200])
+@pytest.mark.parametrize("replicas", [1, 2])
+@with_site
+async def test_an_interrupted_version_is_not_the_target_of_a_rollback(site, config, second, replicas):
+    await busy(site, config, replicas=replicas)
+    site.versions["v2"] = second
+    await site.change("v2")
+    await asyncio.sleep(2)
+    assert await site.deploy("v3", broken) == "rollback_completed"
+    assert site.serving == ["v1"] * replicas and len(site.servers) == replicas
+    assert {status for _, status in site.visits} == {200}
+
+
+@in_each_order
+@pytest.mark.parametrize("replicas", [1, 2])
+@with_site
+async def test_scaling_does_not_get_a_version_past_its_check(site, config, replicas):
+    await busy(site, config, replicas=replicas)
+    site.versions["v2"] = broken
+    await site.change("v2")
+    await asyncio.sleep(2)
+    await site.change(mode=ServiceMode(replicated=Replicated(replicas=4)))
+    assert await site.settle() == "rollback_completed"
+    assert set(site.visits) == {("v1", 200)}
+
+
+@in_each_order
+@pytest.mark.parametrize("after", [0.1, 2])
+@with_site
+async def test_an_update_outlasts_the_loss_of_a_host(site, config, after):
+    await busy(site, config, replicas=3)
+    await site.change("v2")
+    await asyncio.sleep(after)
+    await site.w.hosts[site.w.node_ids[2]].power_off()
+    assert await site.settle() == "completed"
+    assert site.serving == ["v2"] * 3
+
+
+@with_site
+async def test_a_first_version_fails_without_a_rollback_until_it_answers(site):
+    site.versions["v1"] = broken
+    await site.create()
+    await site.w.until(lambda: site.check.state == "failed", 10)
+    assert (site.check.evidence, site.serving) == ("/ answered 500", ["v1", "v1"])
+    await site.change(labels=LABELS | {"other": "label"})
+    await site.w.until(lambda: site.check.state == "failed", 10)
+    await asyncio.sleep(1000)
+    del site.versions["v1"]
+    await site.w.until(lambda: site.check.state == "passed", 10)
+
+
+@with_site
+async def test_a_paused_update_keeps_its_failed_version_from_visitors_and_can_be_resumed(site):
+    await busy(site, ROLLING | {"failure_action": "pause"})
+    assert await site.deploy("v2", broken) == "paused"
+    await asyncio.sleep(10)
+    assert set(site.visits) == {("v1", 200)}
+    del site.versions["v2"]
+    await site.w.store.update(lambda tx: pause_update(tx, site.id, pause=False))
+    assert await site.settle() == "completed"
+    assert site.serving == ["v2", "v2"]
+
+
+@in_each_order
+@with_site
+async def test_an_update_that_is_to_continue_only_records_the_failure(site, config):
+    await site.create(config | {"failure_action": "continue"})
+    assert await site.deploy("v2", broken) == "completed"
+    assert (site.check.state, site.serving) == ("failed", ["v2", "v2"])
+
+
+@pytest.mark.parametrize(
+    ("settings", "probed"),
+    [
+        ({"labels": {"swarm.http.host": "shop.test"}}, set()),
+        ({"labels": {"swarm.http.host": "shop.test", CHECK: "on"}}, {"/"}),
+        ({"labels": LABELS | {CHECK: "off"}}, set()),
+        ({"labels": LABELS | {CHECK: "/login?x=1"}}, {"/login?x=1"}),
+        ({"labels": LABELS | {"swarm.http.path": "/api", "swarm.http.routes.b.path": "/b"}}, {"/api", "/b"}),
+        ({"labels": LABELS | {"swarm.http.path": "/api", "swarm.http.strip_path": "true"}}, {"/"}),
+        ({"labels": LABELS | {"swarm.http.protocol": "grpc"}}, set()),
+        ({"level": levels.V0_7}, set()),
+    ],
+)
+@with_site
+async def test_labels_and_the_level_decide_what_is_probed(site, settings, probed):
+    await site.create(**settings)
+    assert await site.deploy("v2", broken) == ("rollback_completed" if probed else "completed")
+    assert set(site.probes) == probed
+
+
+@in_each_order
+@with_site
+async def test_silent_routers_delay_an_update_and_the_evidence_says_so(site, config):
+    await site.create(config)
+    for router in site.routers:
+        router.connected = False
+    assert await site.deploy("v2") == "completed"
+    assert site.check.evidence == "no router has checked the answers"
+
+
+@with_site
+async def test_a_router_that_loses_the_leader_still_serves_after_the_update(site):
+    await site.create(AT_ONCE)
+    await site.change("slow:3")
+    await asyncio.sleep(1)
+    site.routers[0].connected = False
+    assert await site.settle() == "completed"
+    assert site.serving == ["slow:3"] * 2
+
+
+@with_site
+async def test_a_node_that_is_no_router_has_no_say(site):
+    await site.create()
+    await site.change("v2")
+    await asyncio.sleep(1)
+    forged = {trial_id(site.w.service(site.id)): Findings(new=Tally(900, 900))}
+    site.w.reports.add(site.w.node_ids[2], TrialReport(findings=forged))
+    assert await site.settle() == "completed"

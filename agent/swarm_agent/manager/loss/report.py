@@ -38,7 +38,7 @@ def predict(
     stack: str = "",
     has_time: Callable[[], bool] = lambda: True,
 ) -> LossReport:
-    """Simulate the loss of one node, or of each that is up. With `stack`, omit the findings of other services."""
+    """Simulate the loss of one node, or of each that is up. With `stack`, keep only the findings about that stack."""
     tables = copy_of(objects)
     view = tables.view()
     nodes = [only] if only else [node for node in view.all(Node) if not node_is_lost(node)]
@@ -49,7 +49,7 @@ def predict(
         hosts.append(_loss(run, users, addresses, stack))
         if not has_time():
             break
-    hosts.sort(key=lambda host: (_rank(host.findings[0])[:2], host.hostname))
+    hosts.sort(key=lambda host: (_rank_host(host), host.hostname))
     unchecked, worst = len(nodes) - len(hosts), hosts[0].severity if hosts else WARNING
     summary = _summary(hosts, stack, is_all=only is None and not unchecked)
     if unchecked:
@@ -72,7 +72,7 @@ def predict_together(objects: Sequence[Stored], addresses: Addresses, now: int, 
 
 def _loss(run: LossSimulation, users: Mapping[str, list[Service]], addresses: Addresses, stack: str) -> HostLoss:
     found = sorted(_findings(run, users, addresses, stack), key=_rank)
-    return HostLoss(",".join(sorted(run.ids)), run.host, found[0].severity, found, commands(run))
+    return HostLoss(",".join(sorted(run.ids)), run.host, found[0].severity if found else OK, found, commands(run))
 
 
 def _lacks_offsite_copy(tables: Tables, users: Mapping[str, list[Service]], now: int) -> bool:
@@ -89,10 +89,15 @@ def _rank(finding: LossFinding) -> tuple[int, int, str]:
     return SEVERITIES.index(finding.severity), _KINDS.index(finding.kind), finding.name
 
 
+def _rank_host(host: HostLoss) -> tuple[int, int]:
+    return _rank(host.findings[0])[:2] if host.findings else (len(SEVERITIES), 0)
+
+
 def _findings(
     run: LossSimulation, users: Mapping[str, list[Service]], addresses: Addresses, stack: str
 ) -> Iterator[LossFinding]:
-    yield from data.of_managers(run)
+    if not stack:
+        yield from data.of_managers(run)
     for service in run.before.all(Service):
         if is_of(stack, service):
             yield from services.findings(run, service)

@@ -57,6 +57,7 @@ class Output:
 
     def _print(self, stream: TextIO, text: str, colour: str = "", rest: str = "") -> None:
         text, rest = (harmless(it).encode(stream.encoding, "replace").decode(stream.encoding) for it in (text, rest))
+        self._drawn = 0  # the next table of services must not overwrite this line
         coloured = colour and _is_terminal(stream) and not os.environ.get("NO_COLOR")
         print(f"\x1b[{colour}m{text}\x1b[0m" if coloured else text, rest, sep="", file=stream, flush=True)
 

@@ -32,6 +32,7 @@ class Changing:
             stack.client, stack.name, self._options.timeout, lambda it: self._output.heading(f"Waiting: {it}")
         )
         self._lock = session.enter_context(held) if lock else None
+        self._rollout: Rollout | None = None
         self.state = read_deployed(self._access, stack.name)
 
     def check_writes(self, plan: Plan, drop_writes: bool) -> list[str]:
@@ -54,10 +55,15 @@ class Changing:
 
     def apply(self, plan: Plan, logins: bool = False) -> None:
         """Raises ClientError."""
-        rollout = Rollout(self._access.client, self.state, plan)
+        rollout = self._rollout = Rollout(self._access.client, self.state, plan, self._applier(logins), self._options)
         self.outcome.statuses = rollout.statuses
-        rollout.run(self._applier(logins), self._options, self._output.progress)
+        rollout.run(self._output.progress, self._output.line)
         self.outcome.addresses = rollout.addresses
+
+    def confirm_services(self) -> None:
+        """Look again at the services of the applied plan. Raises ClientError if one has failed since."""
+        assert self._rollout is not None
+        self._rollout.confirm_services(self._output.progress)
 
     @contextlib.contextmanager
     def recorded(self, success: str, **origin: object) -> Iterator[None]:

@@ -11,16 +11,23 @@ from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_tim
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import Findings
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import described
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.selection import narrowed
 from swarm_client.deploy.progress import Status
-from swarm_client.deploy.run import Deployment
+from swarm_client.deploy.run import Deployment, Outcome
 from swarm_client.project.building import Building
-from swarm_client.project.plan_text import address_lines, folder_lines, origin_lines, plan_lines, unread_lines
+from swarm_client.project.loss_news import LossNews
+from swarm_client.project.plan_text import (
+    address_lines,
+    describe_builds,
+    folder_lines,
+    origin_lines,
+    plan_lines,
+    unread_lines,
+)
 from swarm_client.project.preparing import translate_project
 from swarm_client.resources.repositories import limited_to
 from swarm_client.transport.manager import Manager
@@ -43,8 +50,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--prune", "--remove-orphans", help="remove services that the files lack")
     add("--no-registry-auth", help="do not give your Docker logins to the cluster")
     add("--take-over", help="deploy although the stack is another project's, or its data another stack's")
-    add("--allow-empty", help="let empty variables, and empty or unfetched files, replace deployed ones")
-    add("--allow-older", help="deploy although the commit is an ancestor of the one that runs")
+    add("--allow-empty", help="let variables and files that are empty or missing here replace deployed ones")
+    add("--allow-older", help="deploy although the commit does not contain the one that runs")
+    add("--allow-local", help="let values and files that only this checkout has replace another machine's")
     add_drop_writes(parser)
     for side in ("task", "project"):
         summary = f"if a task and the project have both changed this file or folder, keep the {side}'s version"
@@ -84,13 +92,14 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
     recorded = limited_to(origin, desired.named)
     deployment = Deployment(session.client, desired, building.start(desired, _options(options, recorded)))
     outcome = report.outcome = deployment.outcome
-    terminal = _Terminal(output, session.manager, desired, building, origin, outcome.warnings)
+    losses = LossNews(session.client, desired.name, outcome.warnings)
+    terminal = _Terminal(output, session.manager, desired, building, origin, outcome, losses)
     try:
         if options.dry_run:
-            terminal.planned(deployment.preview())
+            terminal.show_plan(deployment.preview())
             output.diff(unread_lines(outcome.plan.unread))
             return
-        deployment.run(terminal)
+        deployment.run(terminal, output.line)
     finally:
         report.planned = terminal.plans[0].changes if terminal.plans else []
         for backup in outcome.backups:  # also after a failed migration
@@ -100,26 +109,9 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
     output.heading(f"Stack {desired.name} {running}")
     if outcome.addresses or outcome.urls or not desired.named:  # the other services may have ports
         output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
-    _show_losses(session, desired.name)
-
-
-def _show_losses(session: Session, stack: str) -> None:
-    """The deployment has succeeded, whatever happens here."""
-    try:
-        report = session.client.get("/swarm-agent/v1/losses", stack=stack)
-    except ClientError as error:
-        if error.status != 404:  # agents before 0.6
-            session.output.warn([f"cannot tell what the loss of a host would cost: {error}"])
-        return
-    sentences = [f"{report['Summary']}."]
-    may_explain = not session.manager.uses_key  # --lose is for administrators
-    is_same_as_all = len(report.get("Hosts", ())) == 1 and report.get("NoOffsiteCopy")  # as in the next sentence
-    if report["Severity"] != "ok" and may_explain and not is_same_as_all:
-        sentences.append("See `swarm explain --lose`.")
-    if report.get("NoOffsiteCopy"):
-        advice = ": see `swarm explain --lose all`" if may_explain else ""
-        sentences.append(f"The cluster's data has no off-site copy{advice}.")
-    session.output.line(" ".join(sentences))
+    if news := losses.read_news(may_explain=not session.manager.uses_key):
+        output.line(news)
+    output.warn(outcome.warnings)
 
 
 def _read(session: Session, building: Building) -> tuple[Desired, Json]:
@@ -141,6 +133,7 @@ def _options(options: argparse.Namespace, origin: Json) -> Options:
         take_over=options.take_over,
         allow_empty=options.allow_empty,
         allow_older=options.allow_older,
+        allow_local=options.allow_local,
         drop_writes=options.drop_writes,
         keep_task=options.keep_task,
         keep_project=options.keep_project,
@@ -158,17 +151,25 @@ class _Terminal:
     desired: Desired
     building: Building
     origin: Json
-    warnings: list[str]
+    outcome: Outcome
+    losses: LossNews
     plans: list[Plan] = field(default_factory=list)
 
     def waiting(self, holder: str) -> None:
         self.output.heading(f"Waiting: {holder}")
 
     def planned(self, plan: Plan) -> None:
-        self.output.warn(self.warnings)
+        self.show_plan(plan)
+        self.losses.note_plan(plan, self.outcome.is_first)
+
+    def show_plan(self, plan: Plan) -> None:
+        """Print the first plan, and of a later one what the images have decided."""
+        self.output.warn(self.outcome.warnings)
         if not self.plans:
             self.output.heading(f"Stack {self.desired.name} on {self.manager}")
             self.output.diff([*origin_lines(self.origin), *plan_lines(plan)])
+        else:
+            self.output.diff(describe_builds(self.plans[-1], plan))
         told = [entry for earlier in self.plans for entry in earlier.kept_folders]
         self.output.diff(folder_lines([entry for entry in plan.kept_folders if entry not in told]))
         self.plans.append(plan)

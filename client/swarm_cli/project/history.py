@@ -27,13 +27,12 @@ def history(session: Session, output: Output, form: str) -> None:
     if not entries:
         check_name(session, stack)
     if form == "json":
-        output.json([{key: entry.get(key) for key in _FIELDS} | {"Backups": backups_of(entry)} for entry in entries])
+        output.json([_make_document(entry) for entry in entries])
     elif entries:
-        titles = ("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT")
-        if any(map(backups_of, entries)):
-            output.table((*titles, "BACKUP"), ((*_cells(entry), _backups(entry)) for entry in entries))
-        else:
-            output.table(titles, map(_cells, entries))
+        columns = {"BACKUP": _backups, "EVIDENCE": lambda entry: _describe_evidence(entry, stack.name)}
+        filled = {title: describe for title, describe in columns.items() if any(map(describe, entries))}
+        rows = [(*_cells(entry), *(describe(entry) for describe in filled.values())) for entry in entries]
+        output.table(("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT", *filled), rows)
     else:
         output.aside(f"No deployment is recorded for {stack}")
 
@@ -41,6 +40,16 @@ def history(session: Session, output: Output, form: str) -> None:
 def time_of(entry: Json) -> str:
     """When a deployment began, in this machine's zone."""
     return moment(entry["CreatedAt"]).astimezone().strftime("%Y-%m-%d %H:%M %Z")
+
+
+def _make_document(entry: Json) -> Json:
+    fields = {key: entry.get(key) for key in _FIELDS}
+    return {**fields, "Backups": backups_of(entry), "Evidence": entry.get("Evidence") or {}}
+
+
+def _describe_evidence(entry: Json, stack: str) -> str:
+    found = sorted((entry.get("Evidence") or {}).items())
+    return ". ".join(f"{name.removeprefix(f'{stack}_')}: {text}" for name, text in found)
 
 
 def _cells(entry: Json) -> tuple[object, ...]:

@@ -47,7 +47,8 @@ def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
 
 def _cells(row: Json) -> tuple[str, ...]:
     image, ports = row["Image"].partition("@")[0], ", ".join(row["Bindings"])
-    return row["Name"], image, row["Host"], row["State"], age(row["Since"]), ports, row["Error"]
+    state = "standby" if row["Standby"] else row["State"]
+    return row["Name"], image, row["Host"], state, age(row["Since"]), ports, row["Error"]
 
 
 def _rows(stack: Stack, service: Json, tasks: list[Json], replaced: bool) -> Iterator[Json]:
@@ -85,6 +86,7 @@ def _row(stack: Stack, service: Json, name: str, task: Json) -> Json:
         "Image": read(task, "Spec.ContainerSpec.Image") or "",
         "Host": stack.host(task),
         "State": state,
+        "Standby": state == "running" and bool(task.get("Standby")),
         "Since": status.get("Timestamp") or task["CreatedAt"],
         "Ports": [_mapping(port) for port in ports],
         "Bindings": [binding for port in ports for binding in _bindings(service, port)],

@@ -11,6 +11,7 @@ from swarm_cli.output import Output
 from swarm_client.api.answers import Json
 from swarm_client.deploy import changes
 from swarm_client.deploy.data.project_folders import shown
+from swarm_client.deploy.plan.restarts import predict_restart
 from swarm_client.deploy.run import Outcome
 from swarm_client.project.plan_text import changed_variables
 
@@ -63,7 +64,14 @@ def _document(report: Report) -> Json:
         "Plan": [_change(it) for it in (*builds, *outcome.plan.changes)],
         "Changed": bool(outcome.done),
         "Services": [
-            {"Name": short, "State": it.state, "Running": it.running, "Desired": it.desired, "Message": it.text}
+            {
+                "Name": short,
+                "State": it.state,
+                "Running": it.running,
+                "Desired": it.desired,
+                "Message": it.text,
+                "Evidence": it.evidence,
+            }
             for short, it in outcome.statuses.items()
         ],
         "URLs": [
@@ -101,6 +109,7 @@ def _change(change: changes.Change) -> Json:
         "Action": "update" if change.current else "create",
         "Kind": "service",
         "Name": change.name,
+        "Restarts": predict_restart(change).value,
         "Fields": sorted(change.after),
         "Variables": list(changed_variables(change.before.get("env"), change.after.get("env"))),
     }

@@ -10,9 +10,10 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
+from swarm_client.api.waits import PATIENCE
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.checking import refusals_of
-from swarm_client.deploy.progress import ENDED
+from swarm_client.deploy.progress import ENDED, read_grace_seconds
 from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, replicas_of
 from swarm_client.project.plan_text import plan_lines
@@ -90,8 +91,10 @@ class Scaling:
 
     def _await_surplus(self, short: str, count: int) -> bool:
         """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""
-        for _waited in poll(self._timeout, POLL):
-            tasks = self.stack.tasks([self.state.services[self.state.full(short)]])
+        service, is_told = self.state.services[self.state.full(short)], False
+        timeout = self._timeout + read_grace_seconds(service["Spec"]["TaskTemplate"])
+        for waited in poll(timeout, POLL):
+            tasks = self.stack.tasks([service])
             alive = [task for task in tasks if task["Status"]["State"] not in ENDED]
             ending = [task for task in alive if not count or task["DesiredState"] == "remove"]
             if not ending:
@@ -103,7 +106,10 @@ class Scaling:
                     [f"tasks of {short} may still run on {hosts}, which is down; they end when it is back"]
                 )
                 return False
-        cause = f"tasks of {short} may still run on {hosts} after {self._timeout} s"
+            if waited >= PATIENCE and not is_told:
+                self._output.line(f"Waiting until the tasks of {short} on {hosts} have finished their work.")
+                is_told = True
+        cause = f"tasks of {short} may still run on {hosts} after {timeout:g} s"
         raise ClientError(cause, remedy="see `swarm ps`")
 
 

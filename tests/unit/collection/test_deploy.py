@@ -145,7 +145,12 @@ async def test_the_plan_is_a_diff_without_secrets(swarm, stack, command, project
     monkeypatch.setenv("TOKEN", "second-token")
     code, output = await command("--dry-run")
     assert code == 0 and "hidden" not in output and "-token" not in output
-    for line in ("+ secret shop_a_v2", "~ service shop_web", "~     env: TOKEN", "-     secrets: shop_a_v1 at a"):
+    for line in (
+        "+ secret shop_a_v2",
+        "~ service shop_web (restarts)",
+        "~     env: TOKEN",
+        "-     secrets: shop_a_v1 at a",
+    ):
         assert line in output.splitlines(), output
     assert len((await swarm.call("GET", "/secrets"))[1]) == 5
 
@@ -158,7 +163,7 @@ async def test_the_plan_shows_each_kind_of_change(swarm, stack, command, project
     changed = PROJECT.replace("image: web:1", added).replace("image: db:1", "image: db:2").replace("agent:\n", "a2:\n")
     (project / "compose.yaml").write_text(changed)
     code, output = await command("--dry-run", "--prune")
-    wanted = ["~ service shop_db", "-     image: db:1", "+     image: db:2", "+     container_labels: a=b"]
+    wanted = ["~ service shop_db (restarts)", "-     image: db:1", "+     image: db:2", "+     container_labels: a=b"]
     wanted += ["+     args: run", "+     limits.memory: 1G", "+ service shop_a2", "- service shop_agent"]
     assert code == 0 and [line for line in wanted if line not in output.splitlines()] == [], output
 

@@ -41,7 +41,7 @@ REQUESTS = {
     "GET secrets": 2,
     "GET images": 3,  # one for each image, and their copies
     **dict.fromkeys(("GET services", "GET tasks", "GET nodes", "GET volumes"), 2),  # for the plan, and for the result
-    **dict.fromkeys(("GET level", "GET info", "GET networks", "GET deployments", "GET losses"), 1),
+    **dict.fromkeys(("GET level", "GET info", "GET networks", "GET deployments"), 1),
 }
 """The most of each kind. Over ssh, each one is a round trip."""
 OBSERVED = """
@@ -52,8 +52,8 @@ def note(event, arguments):
         requests.append(arguments[1].decode().partition(" HTTP/")[0])
     elif event == "subprocess.Popen":
         programs.append(" ".join(arguments[1]))
-from swarm_client.deploy.rollout import lock
-lock.RENEWAL = 600  # a slow machine must not add requests
+from swarm_client.deploy.rollout import lock, rolling
+lock.RENEWAL = rolling.FRESH = 600  # a slow machine must not add requests
 sys.addaudithook(note)
 from swarm_cli.main import main
 code = main(sys.argv[1:])

@@ -3,7 +3,7 @@
 import pytest
 
 from swarm_agent.api.calls import CALLS, ApiCall
-from swarm_agent.manager.loss import report
+from swarm_client.project.loss_news import describe_news
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 
@@ -28,18 +28,30 @@ async def test_all_means_every_host_also_if_a_host_has_that_name(shop):  # noqa:
     assert "If all and second are lost:" in told and "  swarm host replace second" in told
 
 
-async def test_a_deployment_ends_with_the_missing_offsite_copy(shop):  # noqa: F811
-    assert "off-site" not in await shop.deploy(1)
-    await add(shop.door, SECOND, kit.volume("data", SECOND))
-    told = await shop.deploy(2)
-    *_, last = (line for line in told.splitlines() if not line.startswith("warning:"))  # stderr comes afterwards
-    assert told.count("off-site") == 1 and "has no off-site copy" in last
-
-
-async def test_a_single_server_gets_one_hint(shop, monkeypatch):  # noqa: F811
-    monkeypatch.setattr(report, "_lacks_offsite_copy", lambda *_: True)
+async def test_a_deployment_names_only_its_own_losses_and_only_once(shop):  # noqa: F811
+    await add(shop.door, SECOND, kit.volume("data", SECOND), kit.volume("shop_a", SECOND))
     told = await shop.deploy(1)
-    assert "Losing" in told and told.count("swarm explain --lose") == 1
+    assert "Losing" not in told and "off-site" not in told
+    told = await shop.deploy(2, volumes=["a:/a"])
+    *_, last = (line for line in told.splitlines() if not line.startswith("warning:"))  # stderr comes afterwards
+    assert last.startswith("Losing second would cost all data of volume shop_a. ") and "has no off-site copy" in last
+    told = await shop.deploy(3, volumes=["a:/a"], ports=["8080:80"])
+    assert "Losing" not in told and "off-site" not in told
+
+
+def test_a_single_server_gets_one_hint():
+    findings = [{"Kind": kind, "Name": "a", "Severity": "bad", "Cost": f"the {kind}"} for kind in ("quorum", "volume")]
+    report = {"Hosts": [{"Hostname": "one", "Findings": findings}], "NoOffsiteCopy": True}
+    told = describe_news({}, report, may_explain=True)
+    assert told.startswith("Losing one would cost the volume. ") and told.count("swarm explain --lose") == 1
+    assert "swarm explain" not in describe_news({}, report, may_explain=False)
+
+
+async def test_the_summary_for_an_access_key_is_about_its_stack_and_is_told_once(swarm):
+    _status, report = await swarm.call("GET", "/swarm-agent/v1/losses?stack=shop")
+    assert "quorum" not in report["Summary"]
+    bad = {"Severity": "bad", "Summary": "Losing one would cost service shop_db"}
+    assert [describe_news(before, bad, may_explain=False) for before in ({}, bad)] == [f"{bad['Summary']}.", ""]
 
 
 async def test_an_older_manager_is_not_asked_about_one_host_instead(shop, module, monkeypatch):  # noqa: F811

@@ -13,12 +13,14 @@ from ..resources.patch import labels_of, read
 from ..resources.rollout import current_run
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
+from ..rules.values import SECOND
 
 WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
 """A service that is UP has all its tasks. It is READY when they have lasted. One that is LIVE has all its new tasks,
 but its update can still be rolled back, so its dependents wait."""
-HOLD = 2.0
-"""Seconds that a new task without a health check must last. Most programs that cannot start exit sooner."""
+LONG_MONITOR = 10 * SECOND
+"""The default monitor period without a health check. Such a task counts as running while its program still loads."""
+HOLD = 2.0  # seconds in which the leader creates the tasks of a global service
 SETTLED = timedelta(minutes=1)  # after this time without a change, a service's failed tasks are history
 GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
 ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
@@ -28,13 +30,17 @@ CRON_LABEL = "swarm.job.cron"
 
 @dataclass(frozen=True)
 class Status:
-    """A service's state, a line that describes it, and its task counts. `started`: others can reach its new version."""
+    """A service's state, a line that describes it, and its task counts. `started`: others can reach its new version.
+
+    `evidence`: the result of the cluster's check of its answers. `answers_badly`: the tasks that run now fail it."""
 
     state: str
     text: str
     running: int = 0
     desired: int = 0
     started: bool = False
+    evidence: str = ""
+    answers_badly: bool = False
 
 
 def is_finite(service: Json) -> bool:
@@ -54,6 +60,22 @@ def _has_health_check(service: Json) -> bool:
     return bool((read(service, "Spec.TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"])[0] != "NONE")
 
 
+def choose_monitor(service: Json) -> int:
+    """Return the monitor period, in nanoseconds, for a service whose file gives none."""
+    return rollout.MONITOR if _has_health_check(service) else LONG_MONITOR
+
+
+def read_watch_seconds(service: Json) -> float:
+    """Return how long a new task of the service must last."""
+    return float(rollout.monitor(service["Spec"]) / SECOND)
+
+
+def read_grace_seconds(template: Json, default: float = 0.0) -> float:
+    """Return how long a task with this spec may take to stop."""
+    grace = read(template, "ContainerSpec.StopGracePeriod")
+    return default if grace is None else float(grace / SECOND)
+
+
 def runs_once(service: Json) -> bool:
     """Whether exit code 0 means that its work is done, and not that a server has stopped."""
     is_final = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") == "none"
@@ -66,6 +88,16 @@ def is_early(task: Json) -> bool:
     """Whether a task's container runs and waits for its health check."""
     is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
     return is_starting and bool(read(task, "Status.ContainerStatus.PID"))
+
+
+def awaits_turn(task: Json) -> bool:
+    """Return whether a new task may be waiting for the end of an old one, or for its room."""
+    return bool(task["DesiredState"] == "ready" or task["Status"]["State"] == "pending")
+
+
+def is_stopping(task: Json) -> bool:
+    """Return whether a task still runs, although it was asked to stop."""
+    return task["Status"]["State"] == "running" and task["DesiredState"] in ("shutdown", "remove")
 
 
 def is_rolled_back(service: Json) -> bool:
@@ -99,11 +131,14 @@ def outcome(service: Json, tasks: list[Json]) -> str:
 @dataclass
 class Watch:
     """Follows one service. `changed`: this run updated it. `earlier`: the ids of tasks that had ended before.
-    `settled`: the ids of tasks whose state is old."""
+    `settled`: the ids of tasks whose state is old. `proven`: the ids of tasks that need no watch; by default, all
+    tasks of an unchanged service. `earlier_check`: the service's AnswerCheck before this run."""
 
     changed: bool
     earlier: frozenset[str]
     settled: frozenset[str] = frozenset()
+    proven: frozenset[str] | None = None
+    earlier_check: Json | None = None
     _ended: dict[str, Any] = field(default_factory=dict)
     _stability: rollout.Stability = field(default_factory=rollout.Stability)
 
@@ -111,6 +146,29 @@ class Watch:
         """Return the status. `tasks` are those with the service's newest spec."""
         if CRON_LABEL in labels_of(service):
             return Status(READY, "scheduled")
+        return self._add_check(self._judge_tasks(service, tasks, nodes, now), service)
+
+    def _add_check(self, status: Status, service: Json) -> Status:
+        """Combine the state of the tasks with the cluster's check of their answers."""
+        check, is_up = service.get("AnswerCheck"), status.state in (UP, READY)
+        if not check or not status.desired:
+            return status
+        evidence = check.get("Evidence", "")
+        text = "; ".join(filter(None, (status.text, evidence)))
+        if check["State"] == "checking":
+            if is_up:
+                counts = f"{status.running}/{status.desired} running"
+                return replace(status, state=UP, text=f"{counts}; {evidence or 'checking its answers'}")
+            return status if status.state == FAILED else replace(status, text=text)
+        if check["State"] == "failed" and is_up and not read(service, "UpdateStatus.State"):
+            text = f"it runs, but does not work: {evidence}"
+            return replace(status, state=UP, text=text, evidence=evidence, answers_badly=True)
+        if check == self.earlier_check:
+            return status
+        state = FAILED if check["State"] == "failed" and is_up and self.changed else status.state
+        return replace(status, state=state, text=text, evidence=evidence)
+
+    def _judge_tasks(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
         if not self.changed and read(service, "UpdateStatus.State") == "rollback_completed":
             service = {**service, "UpdateStatus": {}}  # the file describes what the rollback restored
         verdict, ended = rollout.evaluate(service, tasks, nodes), outcome(service, tasks)
@@ -146,6 +204,8 @@ class Watch:
             return FAILED, "it exited with code 0, so nothing answers on its ports"
         if problem := self._keeps_ending(tasks):
             return FAILED, problem
+        if update == "updating" and any(task.get("Standby") for task in tasks if task["ID"] in verdict.marker):
+            return WORKING, f"{verdict.running}/{verdict.desired} started, but not all get visitors yet"
         # It takes two polls: after a rollback between the requests of one, the old tasks pass for the newest.
         if update == "updating" and 0 < verdict.running == verdict.desired and lasted:
             healthy = f"serves, {verdict.running}/{verdict.desired} healthy"
@@ -155,13 +215,22 @@ class Watch:
             return WORKING, f"{verdict.running}/{verdict.desired} updated" if update == "updating" else counts
         if not verdict.running and verdict.kind == rollout.STEADY and lasted >= HOLD:
             return READY, "no node matches its constraints"
-        if not self.changed:  # an earlier update does not vouch for the present tasks
+        has_crashed = has_exited([task for task in tasks if task["ID"] not in self.earlier])
+        if not self.changed or has_crashed:  # the update does not vouch for the present tasks
             verdict = replace(verdict, kind=rollout.STEADY)
-        return (READY if verdict.has_converged(lasted, self._hold(service, tasks)) else UP), counts
+        hold = self._choose_hold(service, tasks, verdict)
+        if verdict.has_converged(lasted, hold):
+            return READY, counts
+        return UP, f"{counts}; watching for {hold:g} s"
 
-    def _hold(self, service: Json, tasks: list[Json]) -> float:
-        may_crash = has_exited(tasks) and any(task["ID"] not in self.settled for task in tasks)
-        return HOLD if may_crash or (self.changed and (not _has_health_check(service) or not tasks)) else 0.0
+    def _choose_hold(self, service: Json, tasks: list[Json], verdict: rollout.Verdict) -> float:
+        """Return for how many seconds the running tasks must stay the same."""
+        if not verdict.running:
+            return HOLD if self.changed else 0.0
+        if has_exited(tasks) and any(task["ID"] not in self.settled for task in tasks):
+            return max(read_watch_seconds(service), HOLD)
+        is_new = self.changed if self.proven is None else not self.proven.issuperset(verdict.marker)
+        return read_watch_seconds(service) if is_new else 0.0
 
     def _keeps_ending(self, tasks: list[Json]) -> str:
         ended = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected", "complete")]

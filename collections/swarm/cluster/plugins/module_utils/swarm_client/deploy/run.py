@@ -17,28 +17,28 @@ from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll
 from ..api.reading import Access
+from ..api.waits import Tell, explain_wait, tell_nobody
 from ..resources import history, repositories, volumes
 from ..resources.routes import HOST_LABEL, route_list
 from ..resources.service import Services
-from ..resources.service_values import image_name
 from ..resources.stack_variables import VariablesChanged, digest_of, read_variables
 from ..rules.label_rules import IGNORED
 from .changes import BuildImage, Change, Plan
 from .checking import route_warnings
-from .checks import ancestry
+from .checks import ancestry, machine
 from .data import folder_reading, writes
 from .data.backing_up import BackupMaker
 from .data.project_folders import CONTENT
 from .desired import Desired, Options
 from .image.build_limit import limited
-from .image.images import BuiltImages, image_ids, pull_image
+from .image.images import BuiltImages, image_ids
 from .image.spares import await_spares
 from .plan.planning import make_plan
 from .progress import FAILED, READY, UP, Status
 from .reading import read_state
 from .reviewing import Review, check_plan
 from .rollout.applying import Applier
-from .rollout.fetching import NewImages, announce
+from .rollout.fetching import NewImages, announce, pull_to_manager
 from .rollout.lock import Lock, locked
 from .rollout.reports import urls_of
 from .rollout.rolling import POLL, Rollout
@@ -76,6 +76,7 @@ class Outcome:
     addresses: list[Json] = field(default_factory=list)
     urls: list[Json] = field(default_factory=list)
     backups: list[Json] = field(default_factory=list)  # as in the history
+    is_first: bool = False  # the history has no earlier success
 
 
 class Deployment:
@@ -97,35 +98,52 @@ class Deployment:
             self.outcome.warnings += route_warnings(self._client, plan, unchanged)
         return plan
 
-    def run(self, frontend: Frontend) -> None:
-        """Deploy, and wait as the options say."""
+    def run(self, frontend: Frontend, tell: Tell = tell_nobody) -> None:
+        """Deploy, and wait as the options say. `tell` gets a line for each long wait that is not a service's."""
         with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
             self._require_same_variables()
             state, plan = self._plan()
+            self.outcome.is_first = not any(entry["Result"] in ("succeeded", "submitted") for entry in state.history)
             frontend.planned(plan)
             builds = [change for change in plan.changes if isinstance(change, BuildImage)]
-            if pulled := NewImages(self._services, self._desired, state, plan).pull():
+            if pulled := NewImages(self._services, self._desired, state, plan).pull(tell):
                 self._images.note(Pulled=pulled)
-            origin, is_news = self._to_record(state)
+            origin, is_news = self._to_record(state, plan)
             recorder = history.Recorder(self._client, state.stack, origin, self.outcome.warnings)
             with recorder.ending(history.success_of(self._options.wait)), self._handling_failure(lock):
                 recorder.resume(state.history)
                 if plan.changes or is_news:
                     recorder.begin()
-                self._images.build(limited(frontend.build, self._client, state.build_node, self.outcome.warnings))
+                builder = limited(frontend.build, self._client, state.build_node, self.outcome.warnings)
+                self._images.build(builder, tell)
                 self.outcome.done += builds
-                if self._pull_unread(state, plan) or builds:
+                if self._pull_unread(state, plan, tell) or builds:
                     state, plan = self._plan()
                     frontend.planned(plan)
                 if self._desired.stack_file:
                     self._submit(plan, lock)
                     return
-                self._apply(state, plan, lock, recorder, frontend)
+                rollout = self._prepare_rollout(state, plan, lock, recorder)
+                self._apply(rollout, state, frontend, tell)
                 lock.confirm()
-            self._report(plan)
+                late_error = self._finish_deployment(state, plan, tell)
+                if self._options.wait:
+                    rollout.confirm_services(frontend.progress)
+                self.outcome.addresses = rollout.addresses
+            if late_error:
+                raise late_error
+
+    def _finish_deployment(self, state: State, plan: Plan, tell: Tell) -> ClientError | None:
+        """Wait for routes, volumes and spares. Their error is returned, because the history must still keep a
+        deployment whose services run."""
+        try:
+            self._report(plan, tell)
             if self._options.wait:
                 built = {image["Id"] for image in self._images.found.values()}
-                self.outcome.warnings += await_spares(self._client, state, self._options.timeout, built)
+                self.outcome.warnings += await_spares(self._client, state, self._options.timeout, built, tell)
+        except ClientError as error:
+            return error
+        return None
 
     def remove(self, frontend: Frontend) -> None:
         """Remove the stack and its history. `desired` is an empty stack file, and the options prune."""
@@ -144,14 +162,16 @@ class Deployment:
                 f"deploy again."
             )
 
-    def _to_record(self, state: State) -> tuple[Json, bool]:
+    def _to_record(self, state: State, plan: Plan) -> tuple[Json, bool]:
         """The origin for the history, and whether that needs it even if nothing changes."""
         origin, known = self._options.origin, repositories.remembered(state.history)
         if self._desired.stack_file:  # it may come from another repository
             return {**origin, "Source": known, "Lineage": None}, False
         source = repositories.to_remember(origin, state.history)
         is_news = source != known or ancestry.is_new_commit(origin, state)
-        return {**origin, "Source": source}, is_news and state.level >= repositories.LEVEL
+        inputs, has_new_inputs = machine.record_inputs(self._desired, state, origin, plan)
+        is_news = has_new_inputs or (is_news and state.level >= repositories.LEVEL)
+        return {**origin, "Source": source, "Inputs": inputs}, is_news
 
     def _submit(self, plan: Plan, lock: Lock) -> None:
         """Send all changes at once. The tasks of a stack file may fail until what they need is there, so they have
@@ -184,19 +204,19 @@ class Deployment:
         check_plan(review, self.outcome.warnings)
         return state, plan
 
-    def _pull_unread(self, state: State, plan: Plan) -> bool:
+    def _pull_unread(self, state: State, plan: Plan, tell: Tell) -> bool:
         """Only an engine can tell which folders an image declares. A name that no registry knows has no digest."""
         due = {state.images[short].reference for short in plan.unread if short in plan.services} - {""}
         images = sorted(image for image in due if "@" in image or self._options.resolve_image == "never")
         for image in images:
             try:
-                pull_image(self._services.client_for(image), image if "@" in image else image_name(image))
+                pull_to_manager(self._services, image, tell)
                 self._images.note(Pulled=[image])
             except ClientError as error:
                 self.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
         return bool(images)
 
-    def _apply(self, state: State, plan: Plan, lock: Lock, recorder: history.Recorder, frontend: Frontend) -> None:
+    def _prepare_rollout(self, state: State, plan: Plan, lock: Lock, recorder: history.Recorder) -> Rollout:
         self.outcome.warnings += [
             f"cannot read the image of service {change.name}. If it declares a VOLUME, that data may not last; list "
             f"the folder under volumes."
@@ -207,17 +227,18 @@ class Deployment:
         applier = Applier(self._access, self._services, lock, self._options, self.outcome.done, backups)
         if not self._options.uses_key:
             announce(self._services, plan)
-        rollout = Rollout(self._client, state, plan)
+        return Rollout(self._client, state, plan, applier, self._options, withdraws=True)
+
+    def _apply(self, rollout: Rollout, state: State, frontend: Frontend, tell: Tell) -> None:
         self.outcome.statuses = rollout.statuses
         try:
-            rollout.run(applier, self._options, frontend.progress)
+            rollout.run(frontend.progress, tell)
         except ClientError as error:
             if folders := folder_reading.after_failure(self._client, self._desired, state):
                 raise ClientError("\n".join([str(error), *folders])) from None
             raise
         finally:  # the reader has named the unknown labels, with their lines
             self.outcome.warnings[:] = [text for text in self.outcome.warnings if not text.startswith(IGNORED)]
-        self.outcome.addresses = rollout.addresses
         if self._options.wait and (
             missing := folder_reading.shortfalls(self._client, state.stack, rollout.services.values())
         ):
@@ -238,11 +259,11 @@ class Deployment:
         kept = history.kept_image_ids(self._client, self._desired.name)
         self._images.discard(broken, image_ids(self._own_services(), "Spec") | kept)
 
-    def _report(self, plan: Plan) -> None:
+    def _report(self, plan: Plan, tell: Tell) -> None:
         """Look at what a running task does not show: its volumes, its routes, and what its predecessor wrote."""
         client, desired, outcome = self._client, self._desired, self.outcome
         if routed := self._routed():
-            outcome.urls = settled_urls(client, routed, self._options.wait)
+            outcome.urls = settled_urls(client, routed, self._options.wait, tell)
         if not self._options.wait:
             return
         told = "\n".join(outcome.warnings)
@@ -252,14 +273,16 @@ class Deployment:
         def managed() -> list[Json]:
             return [it for it in volumes.managed_volumes(client) if it["Name"] in plan.volumes] if plan.volumes else []
 
-        outcome.warnings += [it["Problem"] for it in _settled(managed, "State", "searching") if it.get("Problem")]
+        with explain_wait(tell, "Waiting until the cluster has found the data of the volumes."):
+            outcome.warnings += [it["Problem"] for it in _settled(managed, "State", "searching") if it.get("Problem")]
         if any(folder["kind"] == CONTENT for folder in desired.folders):
             outcome.warnings += writes.lost(self._own_services(), client.get("/tasks", filters=of_stack(desired.name)))
 
 
-def settled_urls(client: Client, routed: set[str], wait: bool = True) -> list[Json]:
+def settled_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = tell_nobody) -> list[Json]:
     """The URLs of these services, once the routers have their guards and certificates or the time is over."""
-    return _settled(lambda: urls_of(route_list(client)["Routes"], routed), "state", "pending", wait)
+    with explain_wait(tell, "Waiting for the routes and their certificates."):
+        return _settled(lambda: urls_of(route_list(client)["Routes"], routed), "state", "pending", wait)
 
 
 def _settled(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:

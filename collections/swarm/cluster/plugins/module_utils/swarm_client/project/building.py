@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import subprocess
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import IO, Protocol
 
 from ..api.errors import ClientError, Kind
+from ..api.waits import explain_wait
 from ..compose.builds import Build
 from ..compose.translation import Translation
 from ..deploy.data.project_folders import shown
@@ -20,12 +23,14 @@ from ..deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
 from ..deploy.image.uploading import layers_present, upload
 from ..rules.words import size_text
 from ..transport.manager import Manager
+from .build_steps import BuildSteps
 from .builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
 from .builder_taken import with_taken_images
 
 
 class BuildLog(Protocol):
-    """Shows builds. A terminal gets the builder's output as it comes, and any other log only after a failure."""
+    """Shows builds. A terminal gets the builder's output as it comes. Any other log gets a line for each slow step,
+    and the output only after a failure."""
 
     @property
     def is_terminal(self) -> bool: ...
@@ -108,7 +113,8 @@ class Building:
 
     def _upload(self, digest: str, present: Present) -> None:
         with self._local.upload(digest, present) as file:
-            upload(self._find_manager().socket, self._desired.name, digest, file)
+            with explain_wait(self._output.line, "Sending the layers that the cluster lacks."):
+                upload(self._find_manager().socket, self._desired.name, digest, file)
             self._output.line(f"Sent {size_text(file.tell())}.")
 
     def _run(
@@ -126,19 +132,33 @@ class Building:
         return printed
 
 
+def _read_pieces(stream: IO[bytes] | None) -> Iterator[bytes]:
+    """Yield a program's output as it comes, and an empty piece for each silent second."""
+    while stream:
+        if not select.select([stream], [], [], 1.0)[0]:
+            yield b""
+        elif piece := os.read(stream.fileno(), 65536):
+            yield piece
+        else:
+            return
+
+
 def _relayed(
     command: list[str], stdin: IO[bytes], environment: dict[str, str], output: BuildLog, is_shown: bool
 ) -> tuple[int, str]:
     """Return a command's exit code and output. A terminal shows it at once, and BuildKit draws on standard error.
-    A log gets it only if the command does not succeed."""
+    A log gets the slow steps, and the rest only if the command does not succeed."""
     printed, code = bytearray(), None
+    steps = BuildSteps(word.split("=", 2)[-1] for word in command if word.startswith("--build-arg="))
     errors = None if output.is_terminal else subprocess.STDOUT
     with subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, stderr=errors, env=environment) as process:
         try:
-            while process.stdout and (piece := os.read(process.stdout.fileno(), 65536)):
+            for piece in _read_pieces(process.stdout):
                 printed += piece
                 if is_shown and output.is_terminal:
                     output.relay(piece)
+                elif step := steps.find_slow_step(piece, time.monotonic()):
+                    output.line(step)
             code = process.wait()
             return code, printed.decode(errors="replace")
         finally:

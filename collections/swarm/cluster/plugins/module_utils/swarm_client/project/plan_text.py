@@ -23,15 +23,24 @@ from ..deploy.changes import (
 )
 from ..deploy.data.project_folders import shown
 from ..deploy.desired import COMPOSE_LABEL
+from ..deploy.plan.restarts import Restart, needs_double_room, predict_restart, starts_or_stops
+from ..deploy.progress import CRON_LABEL
+from ..resources.patch import labels_of
+from ..resources.service_values import mode_of
 from ..rules.label_rules import Place
 from ..rules.label_table import TABLE
 
 _REPEATS = {
-    None: "",
     Repeat.PAUSED: " (try again)",
     Repeat.FAILED: " (try again)",
     Repeat.STOPPED: " (start again)",
     Repeat.NEW_DATA: " (run again, because the data has been replaced)",
+}
+_RESTARTS = {
+    Restart.YES: " ({verb})",
+    Restart.NO: " (keeps running)",
+    Restart.IF_IMAGE_CHANGES: " ({verb} only if the build changes its image)",
+    Restart.IF_UNSUITED: " ({verb} only the tasks that do not fit the change)",
 }
 _NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints")
 _WEB_PORTS = {**dict.fromkeys((80, 3000, 5000, 8000, 8080), "http://"), 443: "https://", 8443: "https://"}
@@ -80,9 +89,36 @@ def _lines(change: Change) -> Iterator[str]:
             labels = filter(_is_of_interest, new["labels"])
             yield from (f"+     {name}: {new['labels'][name]}" for name in labels)
         case DeclareService():
-            yield f"~ service {change.name}{_REPEATS[change.repeat]}"
+            yield f"~ service {change.name}{_describe_effect(change)}"
             for key, value in change.after.items():
                 yield from _changes(key, change.before.get(key), value)
+            if needs_double_room(change):
+                yield "      It switches all replicas at once, so it needs room for twice the replicas."
+
+
+def _describe_effect(change: DeclareService) -> str:
+    """Say what an update does to the service's tasks, unless its replicas show that."""
+    if change.repeat:
+        return _REPEATS[change.repeat]
+    if CRON_LABEL in labels_of(change.spec):
+        return " (from its next run)"
+    if starts_or_stops(change) or change.after.keys() == {"replicas"}:
+        return ""
+    verb = "runs again" if mode_of(change.spec).endswith("-job") else "restarts"
+    return _RESTARTS[predict_restart(change)].format(verb=verb)
+
+
+def describe_builds(before: Plan, after: Plan) -> list[str]:
+    """Say for each service whose restart has depended on a build what the plan after the builds does."""
+    lines = []
+    for short, change in before.services.items():
+        if predict_restart(change) is not Restart.IF_IMAGE_CHANGES:
+            continue
+        if short in after.services:
+            lines.append(f"~ service {change.name}{_describe_effect(after.services[short])}")
+        else:
+            lines.append(f"  service {change.name} stays as it is, because its image has not changed")
+    return lines
 
 
 def _is_of_interest(name: str) -> bool:

@@ -20,6 +20,7 @@ from typing import TypeVar
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Unreachable
+from ...api.waits import Tell, explain_wait, tell_nobody
 from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...resources.service_values import image_name
@@ -133,7 +134,7 @@ class BuiltImages:
         hosts = self._client.get("/swarm-agent/v1/images", name=name)
         return next(({"Id": host["ID"]} for host in hosts if host.get("ID") in ids), None)
 
-    def build(self, builder: Builder) -> None:
+    def build(self, builder: Builder, tell: Tell = tell_nobody) -> None:
         """Build the missing images, each after its bases, and give all local ones their names."""
         if self.found:
             self.note()  # an old build that is wanted again must stay
@@ -148,7 +149,8 @@ class BuiltImages:
             self._run(builder, digest)
             if self._options.builder_socket:
                 reference = f"{self._repository}:{digest}@{self.found[digest]['Id']}"
-                copy_to_manager(self._client, self._options.builder, reference, self._options.timeout)
+                with explain_wait(tell, f"Copying the image from {self._options.builder} to the manager."):
+                    copy_to_manager(self._client, self._options.builder, reference, self._options.timeout)
 
     def _name(self, digest: str) -> bool:
         """Give a build its declared names. Returns whether it lacked one."""

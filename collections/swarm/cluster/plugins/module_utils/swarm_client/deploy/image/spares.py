@@ -7,11 +7,14 @@ from collections.abc import Collection
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.waits import PATIENCE, Tell, tell_nobody
 from ...resources import image_copies
 from ..state import LEVEL, State
 
 
-def await_spares(client: Client, state: State, timeout: float, built: Collection[str] = ()) -> list[str]:
+def await_spares(
+    client: Client, state: State, timeout: float, built: Collection[str] = (), tell: Tell = tell_nobody
+) -> list[str]:
     """Returns a warning for each reason why there can be no second copy now. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""
     if state.level < LEVEL:
@@ -21,7 +24,10 @@ def await_spares(client: Client, state: State, timeout: float, built: Collection
         is_ours = image["Reference"].partition("@")[2] in built
         return image_copies.is_under_way(image) or (image["State"] == "unseen" and is_ours)
 
-    images = image_copies.await_copies(client, timeout, is_busy, stack=state.stack)
+    images = image_copies.await_copies(client, min(timeout, PATIENCE), is_busy, stack=state.stack)
+    if busy := list(filter(is_busy, images)):
+        tell(f"The services run. Waiting until the hosts have spare copies of {_names(busy)}.")
+        images = image_copies.await_copies(client, timeout - PATIENCE, is_busy, stack=state.stack)
     if busy := list(filter(is_busy, images)):
         raise ClientError(
             f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_names(busy)} "

@@ -9,12 +9,14 @@ from ...resources.registry_logins import LOGIN_LABEL
 from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
+from ...rules.values import SECOND
 from .. import progress
 from ..changes import DeclareService, Repeat
 from ..desired import COMPOSE_LABEL, Desired
 from ..state import BUILDS, LEVEL, Image, State
 from . import reruns
 from .objects import Names
+from .restarts import NEW_BUILD, Restart, predict_restart, starts_or_stops
 
 LINKS_LABEL = "swarm.task.links"
 
@@ -36,7 +38,23 @@ def plan_service(short: str, given: Json, names: Names, desired: Desired, state:
         return None
     if state.level >= LEVEL:
         params["labels"].setdefault(COMPOSE_LABEL, "true")
-    return _declared(short, params, repeat, state, is_old_job)
+    if params["mode"].endswith("-job") or read(params, "update_config.monitor") is not None:
+        return _declared(short, params, repeat, state, is_old_job)
+    return _declare_with_monitor(short, params, repeat, state)
+
+
+def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state: State) -> DeclareService | None:
+    """Plan a service with the default monitor period. A service that an older release has deployed gets the longer
+    period with its next tasks, so that the default alone changes no service."""
+    current = state.spec(short)
+    plain = _declared(short, params, repeat, state, is_old_job=False)
+    if plain is None or progress.choose_monitor({"Spec": plain.spec}) != progress.LONG_MONITOR:
+        return plain
+    keeps_tasks = current is not None and predict_restart(plain) is not Restart.YES and not starts_or_stops(plain)
+    if keeps_tasks and "update_config.monitor" not in plain.after:
+        return plain
+    config = {**(params["update_config"] or {}), "monitor": f"{progress.LONG_MONITOR // SECOND}s"}
+    return _declared(short, {**params, "update_config": config}, repeat, state, is_old_job=False)
 
 
 def plan_stack_service(short: str, names: Names, desired: Desired, state: State) -> DeclareService | None:
@@ -104,7 +122,7 @@ def _change(name: str, params: Json, current: Json | None, image: Image) -> patc
     if image.reference != old:
         write(change.wanted, IMAGE, image.reference or unbuilt)
         if "image" not in change.after or not image.reference:
-            change.before["image"], change.after["image"] = old, image.reference or f"{unbuilt} (new build)"
+            change.before["image"], change.after["image"] = old, image.reference or unbuilt + NEW_BUILD
         if image.platforms and read(params, "placement.platforms") is None:
             write(change.wanted, PLATFORMS, image.platforms)
     return change

@@ -15,7 +15,8 @@ from ...resources.service import Services
 from ..changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
 from ..data.backing_up import BackupMaker
 from ..desired import Options
-from ..progress import ENDED
+from ..progress import ENDED, read_grace_seconds
+from .leftovers import Step, Withdrawal
 from .lock import Lock
 
 
@@ -73,6 +74,19 @@ class Applier:
         self._backups.make(change, tell)
         self._done.append(change)
 
+    def withdraw_tasks(self, service: Json, withdrawal: Withdrawal) -> None:
+        """End the unplaced tasks of a service. It fails if another client has changed the service since it was read."""
+        self._lock.confirm()
+        path, spec, version = f"/services/{service['ID']}", service["Spec"], service["Version"]["Index"]
+        match withdrawal.step:
+            case Step.REMOVE:
+                self._client.delete(path)
+            case Step.ROLL_BACK:
+                self._client.post(f"{path}/update", spec, version=version, rollback="previous")
+            case Step.SCALE:
+                scaled = {**spec, "Mode": {"Replicated": {"Replicas": withdrawal.replicas}}}
+                self._client.post(f"{path}/update", scaled, version=version)
+
     def began(self) -> str:
         """When the lock was taken, by the cluster's clock."""
         return str(self._lock.confirm()["CreatedAt"])
@@ -93,7 +107,8 @@ class Applier:
                 f"Deploy again when that host is back or removed from the cluster."
             )
         wait = bool(change.successors) or self._options.wait
-        self._services.remove(change.found, wait, self._options.timeout, skip_lost=not change.leaves_data)
+        timeout = self._options.timeout + round(read_grace_seconds(change.found["Spec"]["TaskTemplate"]))
+        self._services.remove(change.found, wait, timeout, skip_lost=not change.leaves_data)
 
     def _lost_hosts_of(self, service: Json) -> list[str]:
         tasks = self._client.get("/tasks", filters={"service": {service["ID"]: True}})

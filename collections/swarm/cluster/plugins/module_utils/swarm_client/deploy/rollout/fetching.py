@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
+from ...api.waits import Tell, explain_wait
 from ...resources.patch import read
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
@@ -48,7 +49,7 @@ class NewImages:
             if problem := self._problem(change):
                 yield self._desired.at(change.short, "Image", f"{problem}. No service was changed.")
 
-    def pull(self) -> list[str]:
+    def pull(self, tell: Tell) -> list[str]:
         """Pull to the manager for the services that stop first: a registry may know a name and still refuse its
         layers. Returns the images."""
         manager = [node for node in self._state.nodes if node["ID"] == self._state.manager]
@@ -61,7 +62,7 @@ class NewImages:
             if not suited(manager, self._offered(image)):  # its engine would refuse it
                 continue
             try:
-                pull_image(self._services.client_for(image), image if "@" in image else image_name(image))
+                pull_to_manager(self._services, image, tell)
             except ClientError as error:
                 text = f"cannot pull {image}: {error.reason.rstrip('.')}. No service was changed."
                 raise ClientError(self._desired.at(change.short, "Image", text)) from None
@@ -84,6 +85,12 @@ class NewImages:
 
     def _is_on_a_host(self, image: str) -> bool:
         return is_on_a_host(self._services.client_for(image), image)
+
+
+def pull_to_manager(services: Services, image: str, tell: Tell) -> None:
+    """Pull an image with the user's login. Raises ClientError."""
+    with explain_wait(tell, f"Pulling {image.partition('@')[0]} to the manager."):
+        pull_image(services.client_for(image), image if "@" in image else image_name(image))
 
 
 def announce(services: Services, plan: Plan) -> None:

@@ -55,14 +55,19 @@ def urls_of(routes: list[Json], services: set[str]) -> list[Json]:
     ]
 
 
-def failure_of(client: Client, service: Json, earlier: frozenset[str]) -> list[str]:
-    """Return the error and the last log lines of the task that best explains a service's failure."""
+def failure_of(client: Client, service: Json, earlier: frozenset[str], checked: Json | None = None) -> list[str]:
+    """Return the error and the last log lines of the task that best explains a service's failure. `checked`: the spec
+    of the tasks whose answers were bad. They have not crashed, so their state does not tell them from the old ones."""
     tasks = client.get("/tasks", filters={"service": {service["ID"]: True}})
-    tasks = [task for task in tasks if task["ID"] not in earlier and task["Status"]["State"] != "running"]
+    tasks = [task for task in tasks if task["ID"] not in earlier]
+    suspects = [task for task in tasks if task["Spec"] == checked and read(task, "Status.ContainerStatus.ContainerID")]
+    tasks = suspects or [task for task in tasks if task["Status"]["State"] != "running"]
     if not tasks:
         return []
     rank = {"failed": 3, "rejected": 3, "complete": 2, "starting": 2, "shutdown": 0}
     task = max(tasks, key=lambda task: (rank.get(task["Status"]["State"], 1), task["Version"]["Index"]))
+    if suspects and task["Status"]["State"] != "failed":  # the oldest task has answered the most requests
+        task = min(suspects, key=lambda task: task["CreatedAt"])
     status = task["Status"]
     hosts = {node["ID"]: read(node, "Description.Hostname") for node in client.get("/nodes")}
     where = f" on {hosts[task['NodeID']]}" if task.get("NodeID") in hosts else ""

@@ -4,21 +4,32 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import replace
 
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.waits import Tell, explain_wait, tell_nobody
 from ...resources.patch import read
+from ...resources.rollout import Stability
 from .. import progress
-from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove
+from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_new_schema
 from ..checks.variables import masked
 from ..desired import STARTED, Options
-from ..progress import FAILED, READY, UP, WAITING, Status, Watch
+from ..progress import FAILED, LIVE, READY, UP, WAITING, WORKING, Status, Watch
 from ..state import State, of_stack
 from .applying import Applier
+from .deadline import Deadline
+from .leftovers import Step, Withdrawal, describe_withdrawal, plan_withdrawal
 from .reports import addresses_of, failure_of
 
 POLL = 0.15  # seconds
+FRESH = 1.0  # seconds for which a look at the services counts as the present
+RECOVERY = 10.0
+"""Seconds that a service with bad answers gets once all others are ready. It may have needed one of them."""
+STOP_GRACE = 10.0  # seconds; the engine's default
+
+Show = Callable[[dict[str, Status]], None]
 
 
 def awaited(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, Status]) -> list[str]:
@@ -33,86 +44,118 @@ def awaited(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, St
 
 
 class Rollout:
-    """`statuses` and `services` are the latest, by the names in the file."""
+    """`statuses` and `services` are the latest, by the names in the file. `withdraws`: a failure ends the new tasks
+    that have found no host."""
 
-    def __init__(self, client: Client, state: State, plan: Plan) -> None:
+    def __init__(
+        self, client: Client, state: State, plan: Plan, applier: Applier, options: Options, *, withdraws: bool = False
+    ) -> None:
         self._client, self._state, self._plan = client, state, plan
+        self._applier, self._options, self._withdraws = applier, options, withdraws
         self._due = plan.services
         self._earlier = progress.ended_ids(state.tasks)
+        self._is_resumed = bool(state.history) and state.history[-1]["Result"] in ("running", "interrupted", "failed")
         self._settled: frozenset[str] = frozenset()
         self._watches: dict[str, Watch] = {}
         self._templates = {it: read(state.spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}
-        self._backup_seconds = 0.0  # they do not count for the timeout
+        self._tasks: dict[str, list[Json]] = {}  # those with the newest spec
+        self._excused: dict[str, float] = {}  # as for Deadline.excuse_waits
+        self._recovery = Stability()
+        self._observed_at = 0.0
         self.statuses = dict.fromkeys(plan.needs, Status(WAITING, ""))
         self.services: dict[str, Json] = {}
         self.addresses: list[Json] = []
 
-    def run(self, applier: Applier, options: Options, show: Callable[[dict[str, Status]], None]) -> None:
+    def run(self, show: Show, tell: Tell = tell_nobody) -> None:
         """Apply the plan: objects, then services, then removals. Raises ClientError, with the failing task's log and
         the version that each service has now."""
         for change in self._plan.changes:
             if not isinstance(change, BuildImage | BackUp | DeclareService | Remove):
-                applier.apply(change)
-        applier.adopt(self._plan.adoptions if self._plan.changes else {})
+                self._applier.apply(change)
+        self._applier.adopt(self._plan.adoptions if self._plan.changes else {})
         if self.statuses:
-            self._roll(applier, options, show)
+            self._settled = self._find_settled()
+            self._roll(show)
         for change in self._plan.changes:
             if isinstance(change, Remove):
-                applier.apply(change)
+                with explain_wait(tell, f"Waiting until {change.kind} {change.name} is gone."):
+                    self._applier.apply(change)
 
-    def _roll(self, applier: Applier, options: Options, show: Callable[[dict[str, Status]], None]) -> None:
-        deadline = time.monotonic() + options.timeout
+    def confirm_services(self, show: Show) -> None:
+        """Look at all services again, and watch those that are no longer ready. Raises ClientError as `run` does."""
+        if self.statuses and time.monotonic() - self._observed_at >= FRESH:
+            self._observe()
+            if any(status.state != READY for status in self.statuses.values()):
+                self._roll(show)
+
+    def _roll(self, show: Show) -> None:
+        deadline = Deadline(self._options.timeout, time.monotonic())
         try:
-            self._settled = self._find_settled(applier)
             while True:
-                self._advance(applier, show)
+                self._advance(show, deadline)
                 self._observe()
                 show(dict(self.statuses))
                 unready = [short for short, status in self.statuses.items() if status.state != READY]
-                if not unready or (len(self._watches) == len(self.statuses) and not options.wait):
+                if not unready or (len(self._watches) == len(self.statuses) and not self._options.wait):
                     return
                 if failed := [short for short in unready if self.statuses[short].state == FAILED]:
                     raise self._failure(failed[0], "")
-                if time.monotonic() > deadline + self._backup_seconds:
-                    raise self._failure(unready[0], f"not ready after {options.timeout} s; ")
+                deadline.excuse_waits(self._excused, time.monotonic())
+                if deadline.is_over(time.monotonic()):
+                    late = min(unready, key=lambda short: self.statuses[short].state != WORKING)
+                    raise self._failure(late, f"not ready after {self._options.timeout} s; ")
                 if not any(self._may_begin(short) for short in self._due if short not in self._watches):
                     time.sleep(POLL)
         except ClientError as error:
-            raise ClientError("\n".join([str(error), *self._versions()])) from None
+            withdrawals = self._withdraw_tasks() if self._withdraws else {}
+            raise ClientError("\n".join([str(error), *self._describe_versions(withdrawals)])) from None
 
-    def _advance(self, applier: Applier, show: Callable[[dict[str, Status]], None]) -> None:
+    def _advance(self, show: Show, deadline: Deadline) -> None:
         for short in (it for it in self._plan.needs if it not in self._watches):
             if short in self._due:
                 if others := awaited(short, self._plan.needs, self.statuses):
                     self.statuses[short] = Status(WAITING, f"waiting for {', '.join(others)}")
                     continue
-                self._back_up_before(short, applier, show)
-                for change in self._plan.changes:
-                    if isinstance(change, Remove) and short in change.successors:
-                        applier.apply(change)
-                applier.apply(self._due[short])
-            self._watches[short] = Watch(short in self._due, self._earlier, self._settled)
+                began = time.monotonic()
+                self._prepare_service(short, show)
+                deadline.add_time(time.monotonic() - began)
+                self._applier.apply(self._due[short])
+            self._watches[short] = self._make_watch(short)
 
-    def _find_settled(self, applier: Applier) -> frozenset[str]:
-        """The cluster's time costs a request, and matters only if an unchanged server has an exit in its history."""
-        unchanged = filter(None, (self._state.service(it) for it in self._plan.needs if it not in self._due))
-        if any(progress.has_exited(self._state.tasks_of(it)) for it in unchanged if not progress.runs_once(it)):
-            return progress.settled_ids(self._state.tasks, applier.began())
+    def _make_watch(self, short: str) -> Watch:
+        """Return a service's watch. A deployment that has ended early may not have watched its young tasks."""
+        service = self._state.service(short)
+        proven = frozenset(task["ID"] for task in self._state.tasks if task["Status"]["State"] == "running")
+        if self._is_resumed and not read(service, "UpdateStatus.State"):
+            proven &= self._settled
+        return Watch(short in self._due, self._earlier, self._settled, proven, read(service, "AnswerCheck"))
+
+    def _find_settled(self) -> frozenset[str]:
+        """Return the tasks whose state is old. The cluster's time costs a request, and matters only if a server has an
+        exit in its history, or the last deployment has ended early."""
+        present = filter(None, map(self._state.service, self._plan.needs))
+        servers = [service for service in present if not progress.runs_once(service)]
+        if self._is_resumed or any(progress.has_exited(self._state.tasks_of(server)) for server in servers):
+            return progress.settled_ids(self._state.tasks, self._applier.began())
         return frozenset()
 
     def _may_begin(self, short: str) -> bool:
         return not awaited(short, self._plan.needs, self.statuses)
 
-    def _back_up_before(self, short: str, applier: Applier, show: Callable[[dict[str, Status]], None]) -> None:
+    def _prepare_service(self, short: str, show: Show) -> None:
+        """Make the backups that come before a service, and end its predecessors. Both have their own time limits."""
+
         def tell(text: str) -> None:
             self.statuses[short] = Status(WAITING, text)
             show(dict(self.statuses))
 
         for change in self._plan.changes:
             if isinstance(change, BackUp) and short in change.before:
-                began = time.monotonic()
-                applier.back_up(change, tell)
-                self._backup_seconds += time.monotonic() - began
+                self._applier.back_up(change, tell)
+        for change in self._plan.changes:
+            if isinstance(change, Remove) and short in change.successors:
+                tell(f"waiting until {change.name} has stopped")
+                self._applier.apply(change)
 
     def _observe(self) -> None:
         listed = self._client.get("/services", filters=of_stack(self._state.stack), status=True)
@@ -128,22 +171,87 @@ class Rollout:
                 if not progress.is_rolled_back(service):
                     raise ClientError(f"another client changed service {service['Spec']['Name']} during the deployment")
                 self._watches[short].changed = True  # the update of an interrupted run has failed
+            self._tasks[short] = own
             self.statuses[short] = self._watches[short].status(service, own, nodes, time.monotonic())
         self.addresses = addresses_of(list(self.services.values()), tasks, nodes)
+        watched = [it for short, it in self.services.items() if self.statuses[short].state in (LIVE, UP)]
+        self._excused = {service["ID"]: progress.read_watch_seconds(service) for service in watched}
+        self._observe_stops(nodes)
+        self._observed_at = time.monotonic()
+        self._judge_answers()
+
+    def _observe_stops(self, nodes: list[Json]) -> None:
+        """Name and excuse the waits for old tasks that are stopping."""
+        blocked = {
+            service["ID"]: short
+            for short, service in self.services.items()
+            if self.statuses[short].state == WORKING and any(map(progress.awaits_turn, self._tasks[short]))
+        }
+        if not blocked:
+            return
+        up = {node["ID"] for node in nodes if read(node, "Status.State") != "down"}
+        for task in self._client.get("/tasks", filters={"service": dict.fromkeys(blocked, True)}):
+            if progress.is_stopping(task) and task["NodeID"] in up:
+                short = blocked[task["ServiceID"]]
+                grace = self._excused[task["ID"]] = progress.read_grace_seconds(task["Spec"], STOP_GRACE)
+                text = f"an old task is finishing its work; stop_grace_period gives it up to {grace:g} s"
+                self.statuses[short] = replace(self.statuses[short], text=text)
+
+    def _judge_answers(self) -> None:
+        """Fail the services that still answer badly when nothing else is left to wait for."""
+        is_last = all(status.state == READY or status.answers_badly for status in self.statuses.values())
+        suspects = [short for short, status in self.statuses.items() if status.answers_badly and is_last]
+        if self._recovery.measure(suspects, self._observed_at) >= RECOVERY:
+            for short in suspects:
+                self.statuses[short] = replace(self.statuses[short], state=FAILED)
 
     def _failure(self, short: str, cause: str) -> ClientError:
-        lines = [f"service {self._state.full(short)}: {cause}{self.statuses[short].text}"]
-        quoted = failure_of(self._client, self.services[short], self._earlier) if short in self.services else []
+        status, service = self.statuses[short], self.services.get(short)
+        is_refuted = status.evidence and read(service, "AnswerCheck.State") == "failed"
+        checked = self._templates[short] if is_refuted else None
+        quoted = failure_of(self._client, service, self._earlier, checked) if service else []
+        lines = [f"service {self._state.full(short)}: {cause}{status.text}"]
         return ClientError("\n".join([*lines, *(masked(line, self._plan.confidential) for line in quoted)]))
 
-    def _versions(self) -> list[str]:
+    def _withdraw_tasks(self) -> dict[str, Withdrawal]:
+        """End the tasks of this run that have found no host, and return what has happened to their services."""
+        done = {}
+        for short in (it for it in self._due if it in self._tasks):
+            service = self.services[short]
+            is_ours = service["Spec"]["TaskTemplate"] == self._templates[short]
+            if is_ours and (withdrawal := plan_withdrawal(self._due[short], service, self._tasks[short])):
+                try:
+                    self._applier.withdraw_tasks(service, withdrawal)
+                except ClientError:  # the first error matters
+                    withdrawal = Withdrawal(Step.LEAVE)
+                done[short] = withdrawal
+        return done
+
+    def _describe_versions(self, withdrawals: dict[str, Withdrawal]) -> list[str]:
+        """Say which version each service has after a failure."""
         groups: dict[str, list[str]] = {}
+        old = [short for short, withdrawal in withdrawals.items() if withdrawal.step is Step.ROLL_BACK]
         for short, change in self._due.items():
+            status = self.statuses[short]
+            if short in withdrawals:
+                continue
             if short not in self._watches:
                 title = "left as they were" if change.current else "not created"
+                old += [short] if change.current and not progress.runs_once(change.current) else []
             elif progress.is_rolled_back(self.services.get(short, {})):
                 title = "rolled back to the old version"
+                old.append(short)
             else:
-                title = "new version" if self.statuses[short].state in (UP, READY) else "new version, but not ready"
+                works = status.state in (UP, READY) and not status.answers_badly
+                title = "new version" if works else "new version, but not ready"
             groups.setdefault(title, []).append(change.name)
-        return [f"{title}: {', '.join(names)}" for title, names in groups.items()]
+        lines = [f"{title}: {', '.join(names)}" for title, names in groups.items()]
+        lines += [describe_withdrawal(self._due[short], withdrawal) for short, withdrawal in withdrawals.items()]
+        if old and (jobs := self._list_migrations()):
+            lines.append(describe_new_schema(jobs, old))
+        return lines
+
+    def _list_migrations(self) -> list[str]:
+        """Return the jobs that have completed in this run, and that another service waits for."""
+        done = [short for short in self._due if self.statuses[short].state == READY]
+        return [job for job in done if any(needs.get(job) == "completed" for needs in self._plan.needs.values())]

@@ -1,0 +1,63 @@
+"""Decides how a failed deployment withdraws its tasks that have found no host. No I/O.
+
+Such a task would start whenever room appears, for example while another stack's database restarts, and take that room.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from ...api.answers import Json
+from ...resources.patch import labels_of, read
+from ...resources.rollout import current_run
+from ...resources.service_values import mode_of
+from .. import progress
+from ..changes import DeclareService
+
+
+class Step(enum.Enum):
+    """What happens to the service. The values are the words of the report."""
+
+    ROLL_BACK = "is being rolled back"
+    SCALE = "was scaled to {replicas}"
+    REMOVE = "was removed"
+    LEAVE = "may take the room of another service later"
+
+
+@dataclass(frozen=True)
+class Withdrawal:
+    """`replicas` belongs to Step.SCALE."""
+
+    step: Step
+    replicas: int = 0
+
+
+def plan_withdrawal(change: DeclareService, service: Json, tasks: list[Json]) -> Withdrawal | None:
+    """Return the step that ends the unplaced tasks of a change, if it has any. `tasks` have the newest spec."""
+    wanted = [task for task in current_run(service, tasks) if task["DesiredState"] not in ("shutdown", "remove")]
+    placed = [task for task in wanted if not _is_unplaced(task)]
+    if placed == wanted or progress.is_rolled_back(service) or progress.CRON_LABEL in labels_of(service):
+        return None
+    mode = mode_of(service["Spec"])
+    if mode.endswith("-job"):  # a rollback would run the old migration again
+        return Withdrawal(Step.LEAVE if placed else Step.REMOVE)
+    if read(service, "UpdateStatus.State") in ("updating", "paused"):
+        may_go_back = read(service, "Spec.UpdateConfig.FailureAction") == "rollback"
+        return Withdrawal(Step.ROLL_BACK if may_go_back else Step.LEAVE)
+    if mode == "global":
+        return Withdrawal(Step.LEAVE if placed or change.current else Step.REMOVE)
+    replicas = max(len(placed), read(change.current, "Spec.Mode.Replicated.Replicas") or 0)
+    return Withdrawal(Step.SCALE, replicas) if replicas < len(wanted) else None
+
+
+def describe_withdrawal(change: DeclareService, withdrawal: Withdrawal) -> str:
+    """Return the line for the report of the failure."""
+    fact = f"{change.name} {withdrawal.step.value.format(replicas=withdrawal.replicas)}"
+    if withdrawal.step is Step.LEAVE:
+        return f"{fact}, because a task still waits for a host; correct the service or remove it"
+    return f"{fact}, so that no waiting task takes the room of another service later"
+
+
+def _is_unplaced(task: Json) -> bool:
+    return task["Status"]["State"] == "pending" and "no suitable node" in task["Status"].get("Err", "")

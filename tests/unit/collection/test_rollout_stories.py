@@ -1,0 +1,148 @@
+"""Whole rollouts in virtual time, against a cluster that follows a script."""
+
+import struct
+from types import SimpleNamespace
+
+import pytest
+
+from swarm_client.api.errors import ClientError
+from swarm_client.deploy.changes import DeclareService, Plan
+from swarm_client.deploy.desired import Options
+from swarm_client.deploy.rollout import rolling
+from swarm_client.deploy.state import State
+from swarm_client.rules.values import SECOND
+
+from .test_deploy import NODES
+
+OLD, NEW = ({"ContainerSpec": {"Image": image, "StopGracePeriod": 600 * SECOND}} for image in ("old", "new"))
+BAD = {"State": "failed", "Evidence": "/ answered 500"}
+GOOD = {"State": "passed", "Evidence": "no visitors; / answered 200"}
+
+
+def make_task(name, state="running", desired="running", spec=NEW):
+    status = {"State": state, "ContainerStatus": {"ContainerID": name}}
+    place = {"Slot": 1, "NodeID": "n1", "Version": {"Index": 1}, "CreatedAt": ""}
+    return {"ID": name, "Spec": spec, "DesiredState": desired, "Status": status, **place}
+
+
+def make_scene(*tasks, update="", check=None, template=NEW, mode="Replicated"):
+    spec = {"Mode": {mode: {}}, "TaskTemplate": template, "UpdateConfig": {"Monitor": 10 * SECOND}}
+    return {"Spec": spec, "UpdateStatus": {"State": update}, "AnswerCheck": check, "Tasks": tasks}
+
+
+def run_well(_age):
+    return make_scene(make_task("new"))
+
+
+class Stage:
+    """Plays the clock and the client. A service's script gives its scene for the seconds since it was sent."""
+
+    def __init__(self):
+        self.now, self.scripts, self.sent, self.texts = 0.0, {}, {}, set()
+
+    def monotonic(self):
+        return self.now
+
+    def sleep(self, _seconds):
+        self.now += 0.5
+
+    def get(self, path, filters=(), **_query):
+        scenes = {name: self.scripts[name](self.now - sent) for name, sent in self.sent.items()}
+        if path == "/services":
+            return [{**it, "ID": name, "Spec": {**it["Spec"], "Name": f"s_{name}"}} for name, it in scenes.items()]
+        if path == "/tasks":
+            tasks = [{**task, "ServiceID": name} for name in filters["service"] for task in scenes[name]["Tasks"]]
+            newest = [it for it in tasks if it["Spec"] == scenes[it["ServiceID"]]["Spec"]["TaskTemplate"]]
+            return newest if "_up-to-date" in filters else tasks
+        return NODES if path == "/nodes" else {}
+
+    def call(self, _method, path, *_query, **_options):
+        line = f"the log of {path.split('/')[2]}".encode()
+        return struct.pack(">LL", 0, len(line)) + line
+
+    def show(self, statuses):
+        self.texts.update(status.text for status in statuses.values())
+
+    def deploy(self, needs=(), timeout=60, **scripts):
+        self.scripts = scripts
+        changes = [DeclareService(name, f"s_{name}", {}, None, {}, {}) for name in scripts]
+        plan = Plan(changes, needs={name: {} for name in scripts} | dict(needs))
+        applier = SimpleNamespace(apply=lambda change: self.sent.update({change.short: self.now}), adopt=dict)
+        rollout = rolling.Rollout(self, State("s"), plan, applier, Options(timeout=timeout))
+        rollout.run(self.show)
+        return rollout
+
+
+@pytest.fixture
+def stage(monkeypatch):
+    monkeypatch.setattr(rolling, "time", stage := Stage())
+    return stage
+
+
+def crash_late(age):
+    """Each task dies after 5 s, and the next one starts 5 s later."""
+    runs, phase = divmod(int(age) + 5, 10)
+    ended = [make_task(f"t{number}", "failed", "shutdown") for number in range(runs)]
+    state = "running" if phase >= 5 else "ready"
+    return make_scene(*ended, make_task(f"t{runs}", state, state))
+
+
+def test_a_worker_that_dies_after_five_seconds_fails_its_first_deployment(stage):
+    with pytest.raises(ClientError, match=r"(?s)its task failed 3 times.*the log of t"):
+        stage.deploy(worker=crash_late)
+
+
+def test_the_watches_of_new_services_overlap_and_do_not_count_against_the_timeout(stage):
+    stage.deploy({"b": {"a": "healthy"}, "c": {"b": "healthy"}}, timeout=3, a=run_well, b=run_well, c=run_well)
+    assert stage.now == 10
+
+
+def test_the_last_look_finds_a_service_that_has_failed_since_it_was_ready(stage):
+    rollout = stage.deploy(worker=lambda age: run_well(age) if age < 20 else crash_late(age - 15))
+    stage.now = 27
+    with pytest.raises(ClientError, match="its task failed 3 times"):
+        rollout.confirm_services(stage.show)
+
+
+def stop_slowly(seconds):
+    old, new = make_task("old", "running", "shutdown", OLD), make_task("new", "ready", "ready")
+    waiting, done = make_scene(old, new, update="updating"), make_scene(make_task("new"), update="completed")
+    return lambda age: waiting if age < seconds else done
+
+
+def test_an_old_task_that_finishes_its_work_has_a_line_and_does_not_count_against_the_timeout(stage):
+    stage.deploy(worker=stop_slowly(500))
+    assert "an old task is finishing its work; stop_grace_period gives it up to 600 s" in stage.texts
+
+
+def test_an_old_task_that_never_stops_is_excused_only_for_its_grace_period(stage):
+    with pytest.raises(ClientError, match="not ready after 60 s; an old task"):
+        stage.deploy(worker=stop_slowly(9999))
+    assert stage.now == pytest.approx(660, abs=1)
+
+
+def test_bad_answers_fail_a_first_deployment_with_the_log_of_the_running_task(stage):
+    with pytest.raises(ClientError, match=r"(?s)does not work: / answered 500.*the log of new"):
+        stage.deploy(web=lambda _age: make_scene(make_task("new"), check=BAD))
+
+
+def test_bad_answers_may_end_when_another_service_has_started(stage):
+    rollout = stage.deploy(
+        {"setup": {"web": "healthy"}},
+        web=lambda age: make_scene(make_task("new"), check=BAD if age < 45 else GOOD),
+        setup=lambda age: run_well(age) if age > 30 else make_scene(),
+    )
+    assert rollout.statuses["web"].evidence == GOOD["Evidence"]
+
+
+def test_a_rollback_for_bad_answers_reports_the_evidence_the_new_log_and_the_schema(stage):
+    ended = [make_task("old", "shutdown", "shutdown", OLD), make_task("new", "shutdown", "shutdown")]
+    undone = make_scene(*ended, make_task("back", spec=OLD), update="rollback_completed", check=BAD, template=OLD)
+    with pytest.raises(ClientError) as failure:
+        stage.deploy(
+            {"web": {"migrate": "completed"}},
+            migrate=lambda _age: make_scene(make_task("job", "complete", "complete"), mode="ReplicatedJob"),
+            web=lambda age: undone if age > 3 else make_scene(update="updating"),
+        )
+    for text in ("rolled back; / answered 500", "the log of new", "old version of web now runs on the new schema"):
+        assert text in str(failure.value)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from swarm_agent.model.routing.route_rules import RouteRules
-from swarm_agent.model.routing.trials import NO_ANSWER, Findings, Probe, Tally, Trial, TrialOrders
+from swarm_agent.model.routing.trials import NO_ANSWER, Tally, TaskProbe, TrialFindings, TrialOrder, TrialOrders
 from tests.support.router_rig import SHOP, haproxy, idle, rig, route
 from tests.support.waiting import until
 
@@ -13,12 +13,12 @@ __all__ = ["haproxy", "idle", "rig"]
 
 
 def order(rig, *standby, path="/", new=("b",), old=("a",)):
-    trial = Trial("trial", "shop", (Probe(SHOP.target, "shop.test", path),), new, old, counts=True)
+    trial = TrialOrder("trial", "shop", (TaskProbe(SHOP.target, "shop.test", path),), new, old, counts=True)
     rig.router.trials.order(TrialOrders(trials=(trial,), standby=standby))
 
 
 def findings(rig):
-    return rig.findings.get("trial", Findings())
+    return rig.findings.get("trial", TrialFindings())
 
 
 def statuses(rig):

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.manager.control.services import pause_update
 from swarm_agent.model import levels
-from swarm_agent.model.routing.trials import NO_ANSWER, Findings, Tally, TrialReport, trial_id
+from swarm_agent.model.routing.trials import NO_ANSWER, Tally, TrialFindings, TrialReport, trial_id
 from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
 
 from .trial_world import AT_ONCE, LABELS, ROLLING, STOP_FIRST, now, with_site
@@ -279,6 +279,6 @@ async def test_a_node_that_is_no_router_has_no_say(site):
     await site.create()
     await site.change("v2")
     await asyncio.sleep(1)
-    forged = {trial_id(site.w.service(site.id)): Findings(new=Tally(900, 900))}
+    forged = {trial_id(site.w.service(site.id)): TrialFindings(new=Tally(900, 900))}
     site.w.reports.add(site.w.node_ids[2], TrialReport(findings=forged))
     assert await site.settle() == "completed"

@@ -10,7 +10,7 @@ import re
 from collections import deque
 from collections.abc import Iterable, Mapping
 
-from swarm_agent.model.routing.trials import Findings, Tally, Trial
+from swarm_agent.model.routing.trials import Tally, TrialFindings, TrialOrder
 
 HALF_LIFE = 600.0  # seconds after which a past request counts half
 BURST = 2.5  # seconds; an outage of two seconds spans this many between two readings
@@ -59,12 +59,12 @@ class TrialCounts:
         self._blamed = 0
         self._totals: deque[tuple[float, Tally]] = deque()  # of the last BURST seconds
 
-    def add(self, trial: Trial, growth: Mapping[str, Tally]) -> None:
+    def add(self, trial: TrialOrder, growth: Mapping[str, Tally]) -> None:
         """Add the requests of all tasks since the last call."""
         self.new = sum((growth[task_id] for task_id in trial.new if task_id in growth), self.new)
         self._old = sum((growth[task_id] for task_id in trial.old if task_id in growth), self._old)
 
-    def summarize(self, paths: Mapping[str, Tally], now: float) -> Findings:
+    def summarize(self, paths: Mapping[str, Tally], now: float) -> TrialFindings:
         """Return the counts. `paths`: the paths with failures, as HAProxy has them now."""
         credible = 0
         for path, tally in paths.items():
@@ -75,7 +75,7 @@ class TrialCounts:
         self._blamed = max(self._blamed, min(self.new.failed, credible))
         excused = self.new.failed - self._blamed
         self._find_burst(self.new - Tally(excused, excused), now)
-        return Findings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
+        return TrialFindings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
 
     def _find_burst(self, total: Tally, now: float) -> None:
         self._totals.append((now, total))

@@ -19,11 +19,11 @@ from swarm_agent.model.routing.trials import (
     IN_A_ROW,
     NO_ANSWER,
     PROBE_TIMEOUT,
-    Findings,
-    Probe,
-    Reply,
+    ProbeReply,
     Tally,
-    Trial,
+    TaskProbe,
+    TrialFindings,
+    TrialOrder,
     TrialOrders,
     TrialReport,
     is_failure,
@@ -38,7 +38,7 @@ AT_ONCE = 16  # probes of one trial
 USER_AGENT = "swarm-answer-check"
 
 
-class Counters(Protocol):
+class ProxyCounters(Protocol):
     """The part of the router that trials use. Both methods raise OSError."""
 
     async def read_counters(self) -> None:
@@ -48,7 +48,7 @@ class Counters(Protocol):
         """Return HAProxy's table of the paths that have had failures."""
 
 
-async def request_status(server: Server, probe: Probe) -> int:
+async def request_status(server: Server, probe: TaskProbe) -> int:
     """Send a probe with the headers that a visitor's request would get, and return its status or NO_ANSWER."""
     headers = {"Host": probe.host, "User-Agent": USER_AGENT, "X-Forwarded-Host": probe.host}
     headers |= {"X-Forwarded-Proto": "https", "X-Forwarded-For": server.source, "X-Real-IP": server.source}
@@ -76,28 +76,30 @@ def _now() -> float:
     return asyncio.get_running_loop().time()
 
 
-class _Run:
+class _TrialRun:
     """One trial on this router. It calls `changed` when it has other findings."""
 
-    def __init__(self, trial: Trial, counters: Counters, past: RecentPast, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, trial: TrialOrder, counters: ProxyCounters, past: RecentPast, changed: Callable[[], None]
+    ) -> None:
         self.trial = trial
         self.counts: TrialCounts | None = None
         self.jobs: set[asyncio.Task[None]] = set()
         self._counters, self._past, self._changed = counters, past, changed
         self._servers: Mapping[str, Sequence[Server]] = {}
-        self._replies: dict[str, dict[int, Reply]] = {}  # by task and probe
-        self._old_replies: dict[int, Reply] = {}
+        self._replies: dict[str, dict[int, ProbeReply]] = {}  # by task and probe
+        self._old_replies: dict[int, ProbeReply] = {}
         self._surveyed: set[int] = set()
-        self._traffic = Findings()
+        self._traffic = TrialFindings()
         self._turns = itertools.count()
         self._room = asyncio.Semaphore(AT_ONCE)
 
     @property
-    def findings(self) -> Findings:
+    def findings(self) -> TrialFindings:
         replies = {task_id: list(by_probe.values()) for task_id, by_probe in self._replies.items()}
         return replace(self._traffic, replies=replies, old_replies=list(self._old_replies.values()))
 
-    def inherit(self, interrupted: _Run) -> None:
+    def inherit(self, interrupted: _TrialRun) -> None:
         """Keep the old version's answers to the same probes, because its tasks may be gone by now."""
         if interrupted.trial.probes == self.trial.probes:
             self._old_replies = dict(interrupted._old_replies)
@@ -140,7 +142,7 @@ class _Run:
             if failures:
                 await self._probe_old(index)
             lasted = _now() - began
-            reply = Reply(index, status, failures, int(lasted), server.port)
+            reply = ProbeReply(index, status, failures, int(lasted), server.port)
             self._replies.setdefault(server.task_id, {})[index] = reply
             self._changed()
             if not failures:
@@ -160,7 +162,7 @@ class _Run:
             return 0
         status = await self._request(index, servers[next(self._turns) % len(servers)])
         earlier = self._old_replies[index].failures if index in self._old_replies else 0
-        reply = self._old_replies[index] = Reply(index, status, earlier + 1 if is_failure(status) else 0)
+        reply = self._old_replies[index] = ProbeReply(index, status, earlier + 1 if is_failure(status) else 0)
         self._changed()
         return reply.failures
 
@@ -190,19 +192,21 @@ class _Run:
 class Trials:
     """All trials of one router. `publish` reports to the leader, and `replan` is called when `standby` has changed."""
 
-    def __init__(self, counters: Counters, publish: Callable[[TrialReport], None], replan: Callable[[], None]) -> None:
+    def __init__(
+        self, counters: ProxyCounters, publish: Callable[[TrialReport], None], replan: Callable[[], None]
+    ) -> None:
         self.standby = Standby()
         self._counters, self._publish, self._replan = counters, publish, replan
         self._orders = TrialOrders()
         self._servers: Mapping[str, Sequence[Server]] = {}
-        self._runs: dict[str, _Run] = {}
+        self._runs: dict[str, _TrialRun] = {}
         self._past = RecentPast()
 
     def order(self, orders: TrialOrders) -> None:
         """Take the leader's complete orders."""
         self._orders, earlier, self._runs = orders, self._runs, {}
         for trial in orders.trials:
-            run = earlier.pop(trial.id, None) or _Run(trial, self._counters, self._past, self._report)
+            run = earlier.pop(trial.id, None) or _TrialRun(trial, self._counters, self._past, self._report)
             run.trial, self._runs[trial.id] = trial, run
         for ended in earlier.values():
             for job in ended.jobs:

@@ -21,7 +21,7 @@ from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import AnswerCheck, CheckState, FeatureLevel, Service, Task
 from swarm_agent.model.routing.trials import (
     PROBE_TIMEOUT,
-    Findings,
+    TrialFindings,
     TrialReport,
     asks_to_switch_at_once,
     begin_check,
@@ -216,11 +216,11 @@ class TrialStep:
             self._plan.change_service(answer_check=changed)
 
     @cached_property
-    def _by_router(self) -> list[Findings | None]:
+    def _by_router(self) -> list[TrialFindings | None]:
         """The findings of each router that serves. Other nodes have no say."""
         reports = (self._reports.get(node.id, TrialReport()) for node in serving_routers(self._plan.tx))
         return [report.findings.get(trial_id(self._plan.service)) for report in reports]
 
     @cached_property
-    def _findings(self) -> Findings:
+    def _findings(self) -> TrialFindings:
         return verdicts.merge_findings([findings for findings in self._by_router if findings is not None])

@@ -10,7 +10,7 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from swarm_agent.model.routing.trials import IN_A_ROW, NO_ANSWER, Findings, Probe, Reply, Tally
+from swarm_agent.model.routing.trials import IN_A_ROW, NO_ANSWER, ProbeReply, Tally, TaskProbe, TrialFindings
 from swarm_client.rules.words import counted
 
 PATIENCE = 5
@@ -42,13 +42,13 @@ class Judgement(NamedTuple):
     evidence: str = ""
 
 
-def merge_findings(reports: Sequence[Findings]) -> Findings:
+def merge_findings(reports: Sequence[TrialFindings]) -> TrialFindings:
     """Add up the findings of several routers."""
-    replies: dict[str, list[Reply]] = {}
+    replies: dict[str, list[ProbeReply]] = {}
     for report in reports:
         for task_id, of_task in report.replies.items():
             replies.setdefault(task_id, []).extend(of_task)
-    return Findings(
+    return TrialFindings(
         replies=replies,
         old_replies=[reply for report in reports for reply in report.old_replies],
         new=sum((report.new for report in reports), Tally()),
@@ -64,13 +64,13 @@ def pick_worst(judgements: Iterable[Judgement]) -> Judgement:
     return max(judgements, key=lambda judgement: judgement.verdict, default=Judgement(Verdict.GOOD))
 
 
-def knows_old_version(findings: Findings, probes: Sequence[Probe]) -> bool:
+def knows_old_version(findings: TrialFindings, probes: Sequence[TaskProbe]) -> bool:
     """Return whether the old version has passed each probe, or has failed it repeatedly."""
     replies = (_pick_reply(findings.old_replies, index) for index in range(len(probes)))
     return all(reply is not None and not 0 < reply.failures < IN_A_ROW for reply in replies)
 
 
-def judge_task(findings: Findings, probes: Sequence[Probe], task_id: str, start_seconds: float) -> Judgement:
+def judge_task(findings: TrialFindings, probes: Sequence[TaskProbe], task_id: str, start_seconds: float) -> Judgement:
     """Judge a new task by its probes. `start_seconds`: how long its application may take to start."""
     replies = findings.replies.get(task_id, [])
     return pick_worst(
@@ -79,13 +79,13 @@ def judge_task(findings: Findings, probes: Sequence[Probe], task_id: str, start_
     )
 
 
-def _pick_reply(replies: Iterable[Reply], probe: int) -> Reply | None:
+def _pick_reply(replies: Iterable[ProbeReply], probe: int) -> ProbeReply | None:
     """Return the best reply that any router got, because one router's path to the task may be broken."""
     own = (reply for reply in replies if reply.probe == probe)
     return min(own, key=lambda reply: (reply.status == NO_ANSWER, reply.failures), default=None)
 
 
-def _judge_reply(probe: Probe, new: Reply | None, old: Reply | None, start_seconds: float) -> Judgement:
+def _judge_reply(probe: TaskProbe, new: ProbeReply | None, old: ProbeReply | None, start_seconds: float) -> Judgement:
     if new is None:
         return Judgement(Verdict.UNKNOWN, f"no router has probed {probe.path}")
     seen = f"{probe.path} {_describe_reply(new)}"
@@ -102,11 +102,11 @@ def _judge_reply(probe: Probe, new: Reply | None, old: Reply | None, start_secon
     return Judgement(Verdict.BROKEN if old is None else Verdict.WORSE, compared)
 
 
-def _describe_reply(reply: Reply) -> str:
+def _describe_reply(reply: ProbeReply) -> str:
     return "gave no answer" if reply.status == NO_ANSWER else f"answered {reply.status}"
 
 
-def judge_traffic(findings: Findings) -> Judgement:
+def judge_traffic(findings: TrialFindings) -> Judgement:
     """Compare the shares of failed requests of the new and the old version."""
     excused = min(findings.excused, findings.new.failed)
     new = findings.new - Tally(excused, excused)
@@ -127,7 +127,7 @@ def _exceeds(new: Tally, old: Tally) -> bool:
     return new.share >= max(MIN_SHARE, MIN_FACTOR * old.share)
 
 
-def _only_old_fails_probe(findings: Findings) -> bool:
+def _only_old_fails_probe(findings: TrialFindings) -> bool:
     """Return whether the old version fails a probe that the new one has passed, as after a migration."""
     passed = {reply.probe for replies in findings.replies.values() for reply in replies if not reply.failures}
     return any(reply.failures and reply.status != NO_ANSWER and reply.probe in passed for reply in findings.old_replies)

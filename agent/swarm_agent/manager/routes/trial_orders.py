@@ -8,7 +8,7 @@ from swarm_agent.manager.orchestrator.trials import is_in_trial
 from swarm_agent.manager.predicates import UpdatePhase, has_ended, update_state
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.routing.routes import is_router
-from swarm_agent.model.routing.trials import Trial, TrialOrders, checks_answers, list_probes, trial_id
+from swarm_agent.model.routing.trials import TrialOrder, TrialOrders, checks_answers, list_probes, trial_id
 from swarm_agent.store.view import Change, Reader
 
 
@@ -16,7 +16,7 @@ def compute_orders(view: Reader, node: Node) -> TrialOrders | None:
     """Return what a router must probe and hold back; None for any other node."""
     if not is_router(node):
         return None
-    trials: list[Trial] = []
+    trials: list[TrialOrder] = []
     standby: list[str] = []
     for service in sorted(view.find(Service, routed="yes"), key=lambda service: service.id):
         tasks = [task for task in view.find(Task, service_id=service.id) if not has_ended(task)]
@@ -26,14 +26,16 @@ def compute_orders(view: Reader, node: Node) -> TrialOrders | None:
     return TrialOrders(trials=tuple(trials), standby=tuple(sorted(standby)))
 
 
-def _describe_trial(view: Reader, service: Service, tasks: list[Task]) -> Trial:
+def _describe_trial(view: Reader, service: Service, tasks: list[Task]) -> TrialOrder:
     old = {task.id for task in tasks if is_dirty(service, task, view.get(Node, task.node_id))}
     new = {task.id for task in tasks} - old
     counts = update_state(service) == UpdatePhase.UPDATING and checks_answers(service.spec.labels)
     # An old task that never had visitors is no measure for the new version.
     has_switched = any(task.id in new and not task.standby for task in tasks)
     served = {task.id for task in tasks if task.id in old and (has_switched or not task.standby)}
-    return Trial(trial_id(service), service.id, list_probes(service), tuple(sorted(new)), tuple(sorted(served)), counts)
+    return TrialOrder(
+        trial_id(service), service.id, list_probes(service), tuple(sorted(new)), tuple(sorted(served)), counts
+    )
 
 
 def _matters(view: Reader, change: Change) -> bool:

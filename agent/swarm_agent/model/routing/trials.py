@@ -30,7 +30,7 @@ PROBE_TIMEOUT = 10  # seconds
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**48)]
 
 
-class Probe(Object, frozen=True):
+class TaskProbe(Object, frozen=True):
     """A GET request straight to a task. `path` is what the task receives, and `prefix` what its route strips."""
 
     listener: TaskListener
@@ -39,18 +39,18 @@ class Probe(Object, frozen=True):
     prefix: str = ""
 
 
-class Trial(Object, frozen=True):
+class TrialOrder(Object, frozen=True):
     """The order to probe the `new` tasks of a service. `counts`: the visitors' requests are to be counted too."""
 
     id: str
     service_id: str
-    probes: tuple[Probe, ...] = ()
+    probes: tuple[TaskProbe, ...] = ()
     new: tuple[str, ...] = ()
     old: tuple[str, ...] = ()
     counts: bool = False
 
 
-class Reply(Object, frozen=True):
+class ProbeReply(Object, frozen=True):
     """The last answer to the probe with this index. A task has failed it `failures` times in a row, for `seconds`."""
 
     probe: Count
@@ -77,11 +77,11 @@ class Tally(Object, frozen=True):
         return self.failed / self.requests if self.requests else 0.0
 
 
-class Findings(Object, frozen=True):
+class TrialFindings(Object, frozen=True):
     """What routers have seen in one trial."""
 
-    replies: dict[str, list[Reply]] = {}  # of the new tasks, by id
-    old_replies: list[Reply] = []
+    replies: dict[str, list[ProbeReply]] = {}  # of the new tasks, by id
+    old_replies: list[ProbeReply] = []
     new: Tally = Tally()
     old: Tally = Tally()  # during the trial
     before: Tally = Tally()  # the old tasks' recent past
@@ -92,7 +92,7 @@ class Findings(Object, frozen=True):
 class TrialOrders(SessionMessage, frozen=True, tag="trials"):
     """To a router: all trials, and the ids of the tasks that must get no visitors."""
 
-    trials: tuple[Trial, ...] = ()
+    trials: tuple[TrialOrder, ...] = ()
     standby: tuple[str, ...] = ()
 
     @property
@@ -101,9 +101,9 @@ class TrialOrders(SessionMessage, frozen=True, tag="trials"):
 
 
 class TrialReport(SessionMessage, frozen=True, tag="trial-report"):
-    """From a router: its findings by `Trial.id`."""
+    """From a router: its findings by `TrialOrder.id`."""
 
-    findings: dict[str, Findings] = {}
+    findings: dict[str, TrialFindings] = {}
 
     @property
     def needs(self) -> int:
@@ -152,7 +152,7 @@ def trial_id(service: Service) -> str:
     return f"{service.id}@{service.answer_check.started_at if service.answer_check else ''}"
 
 
-def list_probes(service: Service) -> tuple[Probe, ...]:
+def list_probes(service: Service) -> tuple[TaskProbe, ...]:
     """Return one probe for each routed port and path, or only one for the path that the label names.
 
     A gRPC server has no GET. An application behind a forward auth may fail without a user's name.
@@ -167,9 +167,9 @@ def list_probes(service: Service) -> tuple[Probe, ...]:
         paths = [(route, route.task_prefix or "/") for route in open_routes]
     else:
         paths = [(route, choice) for route in routes[:1]]
-    probes: dict[tuple[str, str], Probe] = {}
+    probes: dict[tuple[str, str], TaskProbe] = {}
     for route, path in paths:
         listener = TaskListener(service.id, service.spec.name, route.listener, route.port, route.protocol)
         host = min(route.hosts, key=lambda name: name.startswith("*")).replace("*", "www")
-        probes.setdefault((route.listener, path), Probe(listener, host, path, route.stripped_prefix))
+        probes.setdefault((route.listener, path), TaskProbe(listener, host, path, route.stripped_prefix))
     return tuple(probes.values())

@@ -6,6 +6,7 @@ import re
 import pytest
 
 from swarm_agent.model.routing.routes import read_routing
+from swarm_client.compose.proxies.site import Route, Site, labels_of
 from tests.unit.collection.test_compose import folder
 
 __all__ = ["folder"]
@@ -298,3 +299,9 @@ def test_nginx_proxy_keeps_its_path_its_internal_network_and_its_passwords(advis
     folder.write("users/a.test", HASH)
     routes, told = advise(environment=variables, proxy={"volumes": ["./users:/etc/nginx/htpasswd:ro"]})
     assert routes is None and "/etc/nginx/htpasswd/a.test" in told
+
+
+def test_a_route_below_a_stripped_one_keeps_its_whole_path():
+    site = Site("app", [Route(["a.test"], "/ops", {"strip_path": "true"}), Route(["a.test"], "/ops/api")])
+    routes = read_routing(dict(label.split("=") for label in labels_of(site))).routes
+    assert [route.stripped_prefix for route in routes] == ["/ops", ""]

@@ -109,6 +109,8 @@ def labels_of(site: Site) -> Iterator[str]:
     for number, route in enumerate(further, 2):
         values = _values(route)
         values |= {name: value for name, value in undone.items() if name not in values}
+        if any(it.labels.get("strip_path") and route.path.startswith(f"{it.path}/") for it in site.routes):
+            values.setdefault("strip_path", "false")  # or it would strip the prefix of the route around it
         own = {name: value for name, value in values.items() if inherited.get(name) != value}
         yield from _written(f"swarm.http.routes.r{number}.", own or {"host": values["host"]})
 

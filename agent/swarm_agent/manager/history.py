@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarm_agent.model.backup.backups import BackupState, JobAction
+from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6, V0_7
+from swarm_agent.model.levels import V0_6, V0_7, V0_8
 from swarm_agent.model.objects import Network, Secret, Service
 from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
 from swarm_agent.model.service.depends_on import STACK
@@ -27,12 +28,14 @@ from swarm_agent.model.stack.deployments import (
     CommitLineage,
     Deployment,
     DeploymentBackup,
+    DeploymentInputs,
     DeploymentResult,
     KeptBlob,
     KeptService,
     ProjectSource,
     Retired,
 )
+from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -45,6 +48,7 @@ from .volumes import records
 RESTORABLE = (DeploymentResult.SUCCEEDED, DeploymentResult.SUBMITTED, DeploymentResult.FOUND)
 _LONGEST = 200  # characters of a user or commit
 _LONGEST_SOURCE = 5000
+_LONGEST_INPUTS = 100_000
 
 
 def of_stack(view: Reader, stack: str) -> list[Deployment]:
@@ -82,10 +86,22 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     )
     if request.lineage is not None and levels.current(tx) >= V0_7:
         entry = replace(entry, lineage=_checked_lineage(request.lineage))
+    if levels.current(tx) >= V0_8:
+        entry = replace(entry, inputs=_choose_inputs(request, earlier))
     if request.source is not None and levels.current(tx) >= V0_7:
         return tx.create(replace(entry, source=_checked(request.source)))
     restored = next((it.source for it in earlier if it.number == request.restores), None)
     return tx.create(replace(entry, source=restored or (earlier[-1].source if earlier else None)))
+
+
+def _choose_inputs(request: Beginning, earlier: list[Deployment]) -> DeploymentInputs | None:
+    """Return the request's inputs, or those of the entry that it restores. Raises BadRequest."""
+    inputs = request.inputs
+    if inputs is None:
+        return next((it.inputs for it in earlier if it.number == request.restores), None)
+    if len(encode(inputs)) > _LONGEST_INPUTS:
+        raise BadRequest(f"the inputs of a deployment may have up to {_LONGEST_INPUTS} bytes")
+    return inputs
 
 
 def _checked(source: ProjectSource) -> ProjectSource:
@@ -174,6 +190,8 @@ def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
     if result is DeploymentResult.RUNNING:
         raise BadRequest("a deployment cannot end as running")
     ended = replace(_running(tx, id_), result=result)
+    if levels.current(tx) >= V0_8:
+        ended = replace(ended, evidence=_collect_evidence(tx, ended))
     before = [it for it in of_stack(tx, ended.stack) if it.number < ended.number]
     if result is DeploymentResult.FAILED and before and before[-1].source is not None:
         ended = replace(ended, source=before[-1].source)  # a failure does not give the stack to another project
@@ -186,6 +204,16 @@ def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
         _drop_contents(tx, one)
     images = sorted({image for spec in specs for image in images_of(spec.task_template)})
     return tx.update(replace(ended, kept=True, images=images))
+
+
+def _collect_evidence(view: Reader, deployment: Deployment) -> dict[str, str]:
+    """Return the evidence of each check of answers that has started during a deployment, by service."""
+    found = {}
+    for service in services_of(view, deployment.stack):
+        check = service.answer_check
+        if check and check.evidence and parse_rfc3339(check.started_at) >= parse_rfc3339(deployment.created_at):
+            found[service.spec.name] = check.evidence
+    return found
 
 
 def _specs(view: Reader, deployment: Deployment) -> list[ServiceSpec]:

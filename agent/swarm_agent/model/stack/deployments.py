@@ -55,6 +55,16 @@ class CommitLineage(Object, frozen=True):
     branch: str = always(str)
 
 
+class DeploymentInputs(Object, frozen=True):
+    """Where a client found a project's files and variables. It has names only, and never a value or its digest.
+    Later clients compare their own inputs with it; swarm_client/resources/inputs.py explains the fields."""
+
+    checkouts: list[str] = always(list)
+    chosen_by: str = always(str)
+    files: dict[str, str] = always(dict)
+    sources: dict[str, str] = always(dict)
+
+
 class DeploymentBackup(Object, frozen=True):
     """A backup that a deployment has made. The leader adds `snapshot` when the job has stored it."""
 
@@ -79,6 +89,8 @@ class Deployment(Stored, frozen=True):
     source: ProjectSource | None = None  # from level 5 on
     lineage: CommitLineage | None = None  # from level 5 on
     backups: list[DeploymentBackup] = []  # from level 5 on
+    inputs: DeploymentInputs | None = None  # from level 6 on
+    evidence: dict[str, str] = {}  # by service: what its check of answers has seen; from level 6 on
 
 
 class KeptBlob(Object, frozen=True):
@@ -115,6 +127,7 @@ class Beginning(Object, frozen=True):
     restores: int = 0
     source: ProjectSource | None = None  # None: that of the restored entry, or else of the entry before
     lineage: CommitLineage | None = None
+    inputs: DeploymentInputs | None = None  # None: those of the restored entry
 
 
 class Ending(Object, frozen=True):

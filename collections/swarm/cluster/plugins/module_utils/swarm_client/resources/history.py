@@ -12,7 +12,7 @@ from . import volumes
 
 PATH = "/swarm-agent/v1/deployments"
 LEVEL = 4
-_RECORDED = ("User", "Commit", "Restores", "Source", "Lineage")
+_RECORDED = ("User", "Commit", "Restores", "Source", "Lineage", "Inputs")
 
 
 def read_history(client: Client, stack: str, level: int) -> list[Json]:

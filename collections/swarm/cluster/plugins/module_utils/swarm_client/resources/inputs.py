@@ -1,0 +1,48 @@
+"""The *inputs* of a deployment: where its files and variables came from. They hold names, and never a value.
+
+    Checkouts   the checkouts whose own files are known to agree with the deployment; the last one has made it
+    ChosenBy    the source that has named the compose files
+    Files       the source of each compose file
+    Sources     the source of each input that a service uses, by the names that the functions below give,
+                and of each "secret NAME" and "config NAME"
+
+project/inputs.py finds them, the history keeps them, and deploy/checks/machine.py compares them.
+"""
+
+from __future__ import annotations
+
+LEVEL = 6
+
+PROJECT = "project"  # a file that git tracks, or Compose's own search for files
+CHECKOUT = "checkout"  # a file that only this checkout has, such as an ignored .env
+OPTION = "option"  # -f or --env-file
+ENVIRONMENT = "environment"
+STORED = "cluster"
+NOWHERE = "none"  # the variable is empty or not set
+
+_IN = " in "
+
+
+def name_file(path: str) -> str:
+    """Return the name of a whole file as an input. A variable of the compose files has its plain name."""
+    return f"the file {path}"
+
+
+def name_entry(variable: str, path: str) -> str:
+    """Return the name of a variable that a service gets from an env file."""
+    return f"{variable}{_IN}{path}"
+
+
+def name_setting(part: str, service: str, path: str) -> str:
+    """Return the name of a part of a service that an override file sets."""
+    return name_entry(f"the {part} of {service}", path)
+
+
+def split_entry(name: str) -> tuple[str, str]:
+    """Return the variable and the env file of an input. The file is "" for a variable of the compose files."""
+    return name.partition(_IN)[::2]
+
+
+def is_variable(name: str) -> bool:
+    """Whether the cluster can store an input."""
+    return not name.startswith("the ")

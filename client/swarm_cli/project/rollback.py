@@ -14,6 +14,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.checking import refusals_of
+from swarm_client.deploy.checks import comebacks
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import folder_reading, merges, new_volumes
 from swarm_client.deploy.data.backup_plans import way_back
@@ -27,7 +28,7 @@ from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.registry_logins import registry_of
 from swarm_client.resources.routes import HOST_LABEL
 from swarm_client.resources.service import IMAGE, Services
-from swarm_client.resources.stack_variables import read_variables
+from swarm_client.resources.stack_variables import list_variables, read_variables
 
 from .changing import Changing
 from .history import time_of
@@ -43,6 +44,7 @@ def add_commands(commands: Commands) -> None:
     add("-y", "--yes", help="do not ask")
     add("--dry-run", help="print the plan and change nothing")
     add("--no-registry-auth", help="do not give your Docker logins to services that come back")
+    add("--allow-older", help="also bring back replaced secrets and stored values, and drop newer guards")
     add_drop_writes(parser)
     add_timeout(parser)
     add_json(parser)
@@ -70,7 +72,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     merged = merges.wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
     files = folder_reading.volume_files(stack.client, changing.state, merged)
     plan = outcome.plan = plan_rollback(replace(changing.state, volume_files=files), kept)
-    review_rollback(plan, read_variables(stack.client, stack.name))
+    variables = read_variables(stack.client, stack.name)
+    review_rollback(plan, variables)
     data_advice = way_back(changing.state.history, entry["Number"], changing.state.volumes, kept)
     plan.notes += data_advice
     about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
@@ -79,11 +82,14 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     refusals = (
         plan.refusals
         or [f"service {short}: {text}" for short, text in new_volumes.problems(changing.state, plan)]
-        or changing.check_writes(plan, options.drop_writes)
         or refusals_of(stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
         or list(_missing_images(changing.services(not options.no_registry_auth), plan))
     )
-    output.warn(plan.warnings)
+    refusals += changing.check_writes(plan, options.drop_writes)
+    if not options.allow_older:
+        listed = list_variables(stack.client, stack.name)
+        refusals += comebacks.find_refusals(changing.state, plan, variables, listed, entry)
+    output.warn(text for text in plan.warnings if not any(it.startswith(text) for it in refusals))
     if refusals:
         raise ClientError("\n".join([*refusals, "nothing was changed"]))
     if options.dry_run:
@@ -94,10 +100,11 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
     restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
     output.warn(folder_reading.shortfalls(stack.client, stack.name, restored))
-    output.warn(await_spares(stack.client, changing.state, options.timeout))
+    output.warn(await_spares(stack.client, changing.state, options.timeout, tell=output.line))
     if routed := {it["Spec"]["Name"] for it in restored if HOST_LABEL in labels_of(it)}:
-        outcome.urls = settled_urls(stack.client, routed)
+        outcome.urls = settled_urls(stack.client, routed, tell=output.line)
     output.warn(f"{it['url']}: {text}" for it in outcome.urls for text in it["problems"])
+    changing.confirm_services()
     output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
     output.diff(address_lines(outcome.addresses, outcome.urls, stack.name))
     output.diff(f"  {line}" for line in data_advice)

@@ -120,8 +120,8 @@ async def test_a_stack_that_is_down_takes_any_commit(team):
 
 @pytest.mark.parametrize(
     ("fork", "how"),
-    [("c", {}), ("a", {"branch": "feature"}), ("a", {"branch": ""}), ("a", {"full": True})],
-    ids=["amended", "another branch", "a tag", "a clone that has both"],
+    [("a", {"branch": "feature"}), ("a", {"branch": ""})],
+    ids=["another branch", "a tag"],
 )
 async def test_an_older_commit_of_another_line_only_gets_a_warning(team, fork, how):
     team.commit("other", on=fork)
@@ -130,7 +130,30 @@ async def test_an_older_commit_of_another_line_only_gets_a_warning(team, fork, h
     assert OLDER in await team.deploy("other", **how) and team.running() == "other"
 
 
-async def test_a_rewritten_branch_is_newer(team):
+@pytest.mark.parametrize(("fork", "full"), [("c", False), ("a", True)])
+async def test_a_newer_commit_of_the_same_branch_must_contain_the_one_that_runs(team, fork, full):
+    await team.deploy("d")
+    team.commit("stale", on=fork)
+    assert "Pull that commit" in await team.deploy("stale", code=1, full=full)
+    assert "does not contain" in await team.deploy("stale", "--dry-run", full=full, branch="feature")
+    assert "does not contain" in await team.deploy("stale", "--allow-older", full=full)
+
+
+async def test_a_clone_may_rewrite_a_commit_that_it_has_deployed(team):
+    clone = team.check_out("d", full=True)
+    await team.shop("deploy")
+    sh(clone, f"{COMMIT} reworded --amend")
+    assert "does not contain" in await team.shop("deploy")
+
+
+async def test_a_shallow_merge_may_contain_the_commit_that_runs(team):
+    await team.deploy("b")
+    merge = "git -c user.name=t -c user.email=t@test merge -q --no-ff -m merged d"
+    sh(team.folder / "remote", f"git checkout -q --detach a; {merge}; git tag merged")
+    assert "contain" not in await team.deploy("merged")
+
+
+async def test_a_shallow_clone_that_cannot_tell_deploys_a_newer_commit(team):
     await team.deploy("d")
     team.commit("rebased", "twice", on="a")
     assert "ancestor" not in await team.deploy("twice")

@@ -8,9 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.images import safety
-from swarm_agent.model.objects import Network, NetworkAttachment, Secret, Service, Task, TaskStatus
+from swarm_agent.model.objects import AnswerCheck, Network, NetworkAttachment, Secret, Service, Task, TaskStatus
 from swarm_agent.model.stack.deployments import ABANDONED, KEPT, LISTED, Deployment, KeptService, Retired
 from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import now
 from swarm_agent.model.volume.volumes import Volume
 from swarm_cli.main import main
 from swarm_cli.project import rollback
@@ -209,7 +210,7 @@ async def test_a_route_gets_its_old_users_and_the_loss_of_a_guard_is_told(shop):
     await shop("rollback --yes")
     secret = shop.door.store.view().by_name(Secret, shop.spec().labels[users])
     assert base64.b64decode(secret.spec.data).startswith(b"first:")
-    assert f"loses the guard {users}" in await shop("rollback 1 --dry-run")
+    assert f"loses the guard {users}" in await shop("rollback 1 --dry-run --allow-older")
 
 
 async def lose_a_task(shop):
@@ -276,3 +277,28 @@ async def test_a_rollback_waits_until_the_routers_have_its_routes(shop, monkeypa
     monkeypatch.setattr(f"{module}.SETTLE_SECONDS", 20)
     monkeypatch.setattr(f"{module}.route_list", lambda _client: {"Routes": [answers.pop(0)]})
     assert "old guards" not in await shop("rollback --yes") and not answers
+
+
+async def test_an_entry_has_the_evidence_of_the_checks_that_began_during_it(shop):
+    def start_check(tx):
+        check = AnswerCheck(evidence="9 requests failed", started_at=now())
+        tx.update(replace(tx.by_name(Service, "shop_web"), answer_check=check))
+
+    await shop.deploy(1)
+    for evidence in ({"shop_web": "9 requests failed"}, None):
+        _, entry = await shop.door.call("POST", PATH, {"Stack": "shop"})
+        if evidence:
+            await shop.door.store.update(start_check)
+        _, ended = await shop.door.call("POST", f"{PATH}/{entry['ID']}/end", {"Result": "failed"})
+        assert ended.get("Evidence") == evidence
+
+
+@pytest.mark.parametrize("image", ["web:1", "web:2"])
+async def test_a_rollback_says_when_the_schema_is_newer(shop, image):
+    for version, its_image in ((1, "web:1"), (2, image)):
+        await shop.deploy(version, {"migrate": {"image": its_image, "deploy": {"mode": "replicated-job"}}})
+    job = shop.door.store.view().by_name(Service, "shop_migrate")
+    done = TaskStatus(state=TaskState.COMPLETE)
+    task = Task(id="t", service_id=job.id, spec=job.spec.task_template, service_labels=job.spec.labels, status=done)
+    await shop.door.store.update(lambda tx: tx.create(task))
+    assert ("new schema" in await shop("rollback --dry-run")) == (image == "web:2")

@@ -110,6 +110,7 @@ async def test_the_module_refuses_another_repository(upgraded, module, tmp_path)
         ("touch src/new.py", "../src"),
         ("rm src/main.py", "../src"),
         ("mkdir src/dist; touch src/dist/app.js", "../src/dist"),
+        ("touch src/app.env", None),
         ("echo x > conf", "../conf"),
         ("git update-index --skip-worktree conf; git update-index --assume-unchanged src/main.py", None),
         ("git update-index --skip-worktree conf; echo x > conf", "../conf"),
@@ -130,7 +131,7 @@ def test_a_commit_is_clean_only_if_it_has_what_is_deployed(tmp_path, script, unc
         ".gitignore": "override.yaml\napp.env\nkey\ndist/\n*.log\n",
         "src/.dockerignore": "*.log",
         "deploy/app.env": "",
-        **dict.fromkeys(["Dockerfile", "src/main.py", "conf", "deploy/key"], "FROM base"),
+        **dict.fromkeys(["Dockerfile", "src/main.py", "conf", "deploy/key"], "FROM base\nCOPY main.py dist /app/"),
     }
     sh(repository(tmp_path, files=files), script)
     names = sorted(path.name for path in tmp_path.glob("deploy/*.yaml"))

@@ -155,7 +155,7 @@ async def test_the_plan_names_a_variable_whose_default_replaces_the_deployed_val
     (shop.folder / ".env").write_text("PW=hunter")
     assert "its default" not in await shop("deploy")
     (shop.folder / ".env").unlink()
-    [warning] = [line for line in (await shop("deploy")).splitlines() if "its default" in line]
+    [warning] = [line for line in (await shop("deploy --allow-empty")).splitlines() if "its default" in line]
     assert "PW is empty or not set, so its default replaces another value" in warning and "hunter" not in warning
     assert "its default" not in await shop("deploy")
 
@@ -214,7 +214,8 @@ async def test_one_stored_variable_does_not_pass_for_a_whole_missing_file(shop, 
     await shop("env set LOG=debug")
     assert "has never been imported, and the service would lose AUTH, KEY" in await shop("deploy", code=1)
     await shop("env import --for .env " + pipe("KEY=hunter"))
-    assert "the service loses AUTH, which the cluster does not store" in await shop("deploy")
+    assert "the service loses AUTH, which the cluster does not store" in await shop("deploy", code=1)
+    await shop("deploy --allow-empty")
     assert "warning" not in await shop("deploy")
 
 
@@ -268,7 +269,7 @@ async def test_no_plan_error_or_page_shows_an_old_or_a_new_value(shop):
     await shop("env set B={{b}}")
     told = []
     for line in ("env set PW=hunter1", "deploy", "env set PW=hunter2", "deploy", "rollback -y", "history --json"):
-        told.append(await shop(line))
+        told.append(await shop(line, code=int(line == "rollback -y")))
     assert "~     env: URL" in told[3] and "env: B" not in told[3] and "args: (hidden, new)" in told[3]
     assert "These values of web go back: URL, secret key." in told[4] and "stored value of PW." in told[4]
     await shop("deploy")

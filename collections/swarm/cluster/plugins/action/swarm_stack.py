@@ -21,6 +21,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import load
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import Request, read_local
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.stand_ins import is_env_name
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import NEEDS_ALL
@@ -77,12 +78,17 @@ def _may_use_stored(request, env_files):
     values = [node.value for environment in environments for _key, node in environment.items()]
     has_env_files = project.env_files or any(project.blank_env_files.values())
     feeds_files = any(entry["environment"] for kind in ("secrets", "configs") for _key, entry in document[kind].items())
+    sent = [entry["file"] for kind in ("secrets", "configs") for _key, entry in document[kind].items()]
+    sent += [mount["source"] for _name, service in document["services"].items() for mount in service["volumes"]]
+    has_env_files = has_env_files or any(is_env_name(path.value) for path in sent if path)
     return bool(project.findings.blanks or None in values or has_env_files or feeds_files)
 
 
 def _unlogged(options):
-    """The host logs a module's options, except `contents`. So that option carries a stack with stored values."""
-    if not options.get("desired", {}).get("variables", {}).get("has_stored"):
+    """The host logs a module's options, except `contents`. So that option carries a stack with stored values, or
+    with values that are in the content of a config."""
+    facts = options.get("desired", {}).get("variables", {})
+    if not facts.get("has_stored") and not any(it["value"] and not it["service"] for it in facts.get("uses", ())):
         return options
     return {**options, "desired": {}, "contents": {**options["contents"], "desired": encoded(options["desired"])}}
 

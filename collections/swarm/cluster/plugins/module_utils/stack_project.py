@@ -130,6 +130,7 @@ class Stack(Declaration):
             take_over=params["take_over"],
             allow_empty=params["allow_empty"] or stack_file,
             allow_older=params["allow_older"],
+            allow_local=params["allow_local"],
             drop_writes=params["drop_writes"],
             keep_task=params["keep_task"],
             keep_project=params["keep_project"],
@@ -176,6 +177,8 @@ class Stack(Declaration):
         ]
         if desired.stack_file:
             return {"services": services}
+        for entry, (_short, status) in zip(services, statuses, strict=True):
+            entry["evidence"] = status.evidence
         return {
             "services": services,
             "files": (self.params["origin"] or {}).get("Files", []),

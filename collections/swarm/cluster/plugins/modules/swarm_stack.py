@@ -129,15 +129,23 @@ options:
     description:
       - With O(mode=compose), whether empty variables, empty files, or files that git has not fetched may replace
         deployed ones.
+      - It also allows the lack of a compose file or a variable that the running deployment had.
     type: bool
     default: false
     version_added: 0.7.0
   allow_older:
     description:
-      - With O(mode=compose), whether the files' git commit may be an ancestor of the one that the stack runs.
+      - With O(mode=compose), whether the files' git commit may lack the one that the stack runs.
     type: bool
     default: false
     version_added: 0.7.0
+  allow_local:
+    description:
+      - With O(mode=compose), whether values and files that are not in git, such as those of C(.env), may replace the
+        ones that another machine has deployed.
+    type: bool
+    default: false
+    version_added: 0.8.0
   drop_writes:
     description:
       - Whether tasks may be replaced or removed although they have written files to their own copies of a project's
@@ -248,7 +256,9 @@ EXAMPLES = r"""
 
 RETURN = r"""
 services:
-  description: The services and their task counts, if the module waited.
+  description:
+    - The services and their task counts, if the module waited.
+    - With O(mode=compose), C(evidence) says what the check of a service's answers has seen, if it had one.
   type: list
   elements: dict
   returned: always
@@ -256,6 +266,7 @@ services:
     - name: shop_web
       running: 3
       desired: 3
+      evidence: 212 requests, none failed
 files:
   description: The compose files and env files that were read, relative to the project's folder.
   type: list
@@ -352,6 +363,7 @@ def main():
             "take_over": {"type": "bool", "default": False},
             "allow_empty": {"type": "bool", "default": False},
             "allow_older": {"type": "bool", "default": False},
+            "allow_local": {"type": "bool", "default": False},
             "drop_writes": {"type": "bool", "default": False},
             "keep_task": {"type": "list", "elements": "str", "default": []},
             "keep_project": {"type": "list", "elements": "str", "default": []},

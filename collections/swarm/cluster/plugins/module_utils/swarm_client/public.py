@@ -7,7 +7,7 @@ import logging
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from .api.errors import ApiError, ClientError
@@ -72,6 +72,9 @@ class Cluster:
         prune: bool = False,
         dry_run: bool = False,
         timeout: int = 300,
+        allow_empty: bool = False,
+        allow_older: bool = False,
+        allow_local: bool = False,
     ) -> Result:
         """Build and deploy the Compose project in `folder` as `swarm deploy` does, and wait until it runs.
         `timeout` is in seconds. Raises ClientError."""
@@ -79,6 +82,7 @@ class Cluster:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
         _check_texts(folder=_path_as_text(folder), name=name)
         _check_options(timeout, prune=prune, dry_run=dry_run)
+        _check_options(timeout, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
         start = os.path.normpath(os.path.join(working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
         frontend = _Log(self._manager)
@@ -90,12 +94,13 @@ class Cluster:
                 _refuse_unused(variables or {}, project.request)
                 frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *origin_lines(origin)]))
                 options = Options(prune=prune, timeout=timeout, origin=origin, logins={"with_registry_auth": True})
+                options = replace(options, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
                 deployment = Deployment(client, desired, building.start(desired, options))
                 outcome = deployment.outcome
                 if dry_run:
                     frontend.planned(deployment.preview())
                 else:
-                    deployment.run(frontend)
+                    deployment.run(frontend, frontend.line)
         except ValueError as error:  # of the files
             raise ClientError(str(error)) from None
         except ApiError as error:

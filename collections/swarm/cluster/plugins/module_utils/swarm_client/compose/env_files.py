@@ -8,12 +8,31 @@ Those of /dev/null belong to no file.
 from __future__ import annotations
 
 import os
+import re
 from collections import ChainMap
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from .nodes import ComposeError, Findings, Node
 from .request import DOT_ENV, SHELL, Request
-from .variables import env_file, raw_env_file, references_in
+from .variables import entries_of, env_file, raw_env_file, references_in
+
+
+@dataclass(frozen=True)
+class EnvEntry:
+    """Where a variable of an env file comes from. `references` are the variables that its line asks for."""
+
+    file: str
+    is_stored: bool
+    references: tuple[str, ...]
+
+
+@dataclass
+class EnvOrigins:
+    """The env files that a service names, and the variables that it gets from them."""
+
+    files: list[str] = field(default_factory=list)
+    entries: dict[str, EnvEntry] = field(default_factory=dict)
 
 
 class EnvFiles:
@@ -29,6 +48,8 @@ class EnvFiles:
         self.notes: list[str] = []
         self.replaced: dict[str, list[str]] = {}
         """By service: a message for each missing file whose variables have been imported."""
+        self.origins: dict[str, EnvOrigins] = {}  # by service
+        self.named = set(map(self._name, entries))
 
     def _name(self, entry: Node) -> str:
         return os.path.relpath(entry.get("path"), self._request.folder)
@@ -50,6 +71,7 @@ class EnvFiles:
         """The variables of a service's files, and a message for each file that may lack some. Raises ComposeError."""
         found: dict[str, str] = {}
         blanks = []
+        origins = self.origins[name] = EnvOrigins()
         for entry in service["env_file"]:
             if not entry["path"]:
                 raise entry.error("the entry needs a path")
@@ -62,10 +84,15 @@ class EnvFiles:
             elif data is None:
                 blanks.append(entry.says(f"{file} is missing and has never been imported"))
             if self._request.stack_file or entry["format"]:
-                own = raw_env_file(data or b"", file, variables)
+                own, references = raw_env_file(data or b"", file, variables), {}
             else:
                 own = env_file(data or b"", file, ChainMap(dict(variables), found), self._findings)
-            found.update(self._with_stored(name, entry, own, members))
+                references = _find_references(data or b"", file)
+            taken = self._take_stored(name, entry, own, members)
+            found.update(own | taken)
+            origins.files.append(self._name(entry))
+            for key in (it for it in own | taken if not service["environment"].has(it)):
+                origins.entries[key] = EnvEntry(self._name(entry), key in taken, references.get(key, ()))
         return found, blanks
 
     def _content(self, entry: Node, members: list[str]) -> bytes | None:
@@ -80,10 +107,10 @@ class EnvFiles:
             command = f"swarm env import FILE --for {self._name(entry)}"
             raise ComposeError(f"{error}. The cluster can stand in for it after `{command}`.") from None
 
-    def _with_stored(self, service: str, entry: Node, own: dict[str, str], members: list[str]) -> dict[str, str]:
+    def _take_stored(self, service: str, entry: Node, own: dict[str, str], members: list[str]) -> dict[str, str]:
         request, file = self._request, self._name(entry)
         known = [name for name in own if name in request.stored]
-        taken = {name: self._value(name, file) for name in (*members, *(known if file == DOT_ENV else ()))}
+        taken = {name: self.choose_value(name, file) for name in (*members, *(known if file == DOT_ENV else ()))}
         self.handed.update(taken)
         if added := sorted(taken.keys() - own.keys()):
             self.notes.append(f"For {file}, service {service} gets these stored variables: {', '.join(added)}.")
@@ -91,10 +118,12 @@ class EnvFiles:
         for name in differing:
             verdict = f"the value in {file} is not used" if name in taken else f"{file} counts for its services"
             self.notes.append(f"{name} differs in {file} and the cluster; {verdict}.")
-        return {**own, **taken}
+        return taken
 
-    def _value(self, name: str, file: str) -> str:
-        """The shell counts only for a name that the compose files ask it for. Otherwise anybody could store a variable
+    def choose_value(self, name: str, file: str) -> str:
+        """Return the value of a stored variable in an env file.
+
+        The shell counts only for a name that the compose files ask it for. Otherwise anybody could store a variable
         under the name of a token in the shell of the next person who deploys, and read that token in the service."""
         layers = self._request.layers
         usable = [values for source, values in layers.items() if source != SHELL or name in self._interpolated]
@@ -102,3 +131,11 @@ class EnvFiles:
         if layers[SHELL].get(name, value) != value:
             self.notes.append(f"{name}: as in Compose, the value from {SHELL} does not count for env_file {file}.")
         return value
+
+
+def _find_references(data: bytes, file: str) -> dict[str, tuple[str, ...]]:
+    """Return the ${NAME}s in each entry. A $NAME without braces may be the rest of a password."""
+    return {
+        name: tuple(re.findall(r"\$\{(\w+)", (template or "").replace("$$", "")))
+        for _line, name, template in entries_of(data, file)
+    }

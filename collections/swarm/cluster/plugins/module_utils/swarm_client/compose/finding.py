@@ -38,7 +38,7 @@ def completed(
         variables = near.with_layers(_layers(near, shell, paths, folders, {}, Findings()), {}).variables
         sources = [*(_named_files(variables, start) or _found_files(near.folder))]
     first = next((os.path.dirname(source) for source in sources if isinstance(source, str)), start)
-    request = replace(request, sources=sources, folder=request.folder or first)
+    request = replace(request, sources=sources, folder=request.folder or first, is_searched=not request.sources)
     folders = list(dict.fromkeys([*folders, request.folder])) if reads_env else []
     request = _with_settings(request.with_layers(_layers(request, shell, paths, folders, {}, Findings()), {}))
     name = outline(request)[0] if recall else ""

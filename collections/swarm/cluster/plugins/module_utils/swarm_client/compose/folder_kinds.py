@@ -39,6 +39,11 @@ def is_local(item: Node, project: Project) -> bool:
     return not item["source"].text.startswith("/") or bool(_in_project(item.get("source"), project))
 
 
+def is_file(item: Node, project: Project) -> bool:
+    """Whether a local mount is a single file, which the stored variables may stand in for."""
+    return source_of(item, project) in project.stand_ins or os.path.isfile(item.get("source"))
+
+
 def _in_project(source: str, project: Project) -> str:
     """An absolute path as it is below the project's folder, which a link may lead to; "" if it is elsewhere."""
     folder = project.request.folder
@@ -118,9 +123,7 @@ class Folders:
 
     def _collect(self, name: str, service: Node) -> None:
         findings, start = self._project.findings, self._project.request.folder
-        mounts = [
-            it for it in service["volumes"] if is_local(it, self._project) and not os.path.isfile(it.get("source"))
-        ]
+        mounts = [it for it in service["volumes"] if is_local(it, self._project) and not is_file(it, self._project)]
         named: dict[str, Folder] = {}
         for item in mounts:
             source, written = source_of(item, self._project), posixpath.normpath(item["source"].text)

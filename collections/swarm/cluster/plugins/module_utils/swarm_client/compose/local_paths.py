@@ -88,12 +88,19 @@ class LocalPaths:
             )
         return list(found.values())
 
+    def list_outer_copies(self) -> dict[str, str]:
+        """Return the place of each mounted folder that lies outside of the project and has no volume, by path."""
+        copies = [it for it in self.folders.all.values() if it.uses and not it.has_volume]
+        return {it.path: it.uses[0][1].says("") for it in copies if it.path.startswith(("../", "~/"))}
+
     def _file(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
         source = source_of(item, self._objects.project)
         self._files.add(source)
         if not item["read_only"]:
             message = f"{item['source'].text} is a single file, so it is read-only; add :ro"
             self._objects.findings.warn(item, message, fact="single file")
+        if source in self._objects.project.stand_ins:
+            return [], [self._config(item, source, item.get("target"))]
         self._note_gaps(item, service, *os.path.split(os.path.realpath(source)))
         if os.path.getsize(source) <= LARGEST["config"]:
             return [], [self._config(item, source, item.get("target"))]
@@ -118,6 +125,7 @@ class LocalPaths:
         if folder.kind != DATA and (absent := first_not_checked_out(folder.source)):
             text = f"the sparse checkout lacks {shown(os.path.relpath(absent, self._request.folder))}"
             self._note(item, service, target, text, is_odd=True)
+        stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if folder.has_volume:
             return [self._volume(folder, target, item, service), *nested], []
         if not inner and not any(files_in(folder.source)):
@@ -125,6 +133,8 @@ class LocalPaths:
         is_image = os.path.isdir(folder.source) and (folder.writers or folder.label or folder.is_deployed)
         files = None if is_image else _few_files(folder.source, list(inner))
         if files is None:
+            for path in stand_ins:
+                self._warn_of_own_env_file(item, path, folder, below)
             mount = self._image(item, folder.path, list(inner))
             self._note_gaps(item, service, folder.source, *self.images[folder.path][1].paths[1:])
             return [mount, *nested], []
@@ -132,9 +142,18 @@ class LocalPaths:
             self._note_gaps(item, service, folder.source, *files, *_empty_folders(folder.source, list(inner)))
         # A bind mount hides what the image has in that folder. An empty tmpfs below the files does the same.
         empty = {"type": "tmpfs", "target": item.get("target"), "tmpfs_mode": "755"}
+        files = sorted({*files, *(os.path.relpath(it, folder.source) for it in stand_ins)}) if stand_ins else files
         targets = {os.path.join(folder.source, path): posixpath.join(item.get("target"), path) for path in files}
         visible = {path: at for path, at in targets.items() if not any(is_inside(at, it) for it in below)}
         return [empty, *nested], [self._config(item, path, at) for path, at in visible.items()]
+
+    def _warn_of_own_env_file(self, item: Node, path: str, folder: Folder, covered: list[str]) -> None:
+        """Warn that a folder's image has this machine's version of an env file, unless another mount covers it."""
+        file = shown(os.path.relpath(path, self._request.folder))
+        target = posixpath.join(item.get("target"), os.path.relpath(path, folder.source))
+        if target not in covered:
+            fact = f"{target} is as on this machine, without the stored variables, because the folder is in an image"
+            self._objects.findings.warn(item, f"{fact}; also mount {file}:{target}:ro")
 
     def _volume(self, folder: Folder, target: str, item: Node, service: Node) -> Entry:
         root = self.folders.root_of(folder)
@@ -206,8 +225,8 @@ class LocalPaths:
         self.gaps.append(Gap(service=short, target=target, place=item.says(""), text=text, is_odd=is_odd))
 
     def _config(self, item: Node, path: str, target: str) -> Entry:
-        config = self._objects.file(item["source"], path, self._request.content(item.holding(path)))
-        mode = "0555" if os.stat(path).st_mode & 0o100 else "0444"
+        config = self._objects.file(item["source"], path, self._objects.project.read_sent_file(item.holding(path)))
+        mode = "0555" if path not in self._objects.project.stand_ins and os.stat(path).st_mode & 0o100 else "0444"
         return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode}
 
 

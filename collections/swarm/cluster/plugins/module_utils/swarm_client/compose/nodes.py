@@ -31,6 +31,7 @@ class Node:
     tag: str = ""
     text: str = ""
     pwd_base: str = ""  # if $PWD gave the start of its text: the folder where its file's relative paths start
+    variables: tuple[str, ...] = ()  # those that its text has asked for
 
     def __bool__(self) -> bool:
         return bool(self.value)
@@ -69,7 +70,7 @@ class Node:
 
     def holding(self, value: Any) -> Node:
         """Return a node with another value at the same location."""
-        return Node(value, self.file, self.line, self.key, self.tag, self.text, self.pwd_base)
+        return Node(value, self.file, self.line, self.key, self.tag, self.text, self.pwd_base, self.variables)
 
     def wrap(self, value: Any) -> Node:
         """Turn plain data, which may contain nodes, into nodes at this location."""
@@ -79,7 +80,8 @@ class Node:
             value = {str(name): self.wrap(part) for name, part in value.items()}
         elif isinstance(value, (list, tuple)):
             value = [self.wrap(part) for part in value]
-        return Node(value, self.file, self.line, self.key, text=value if isinstance(value, str) else "")
+        text = value if isinstance(value, str) else ""
+        return Node(value, self.file, self.line, self.key, text=text, variables=self.variables)
 
     @property
     def place(self) -> str:

@@ -144,7 +144,7 @@ class Objects:
 
     def _content(self, kind: str, entry: Node) -> bytes:
         if entry["file"]:
-            return self.project.request.content(entry["file"])
+            return self.project.read_sent_file(entry["file"])
         if entry["environment"]:
             value = self.project.request.variables.get(entry.get("environment"))
             if value is None:

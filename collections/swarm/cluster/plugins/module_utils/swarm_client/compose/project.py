@@ -13,12 +13,13 @@ from dataclasses import dataclass, field, replace
 
 from . import stored
 from . import variables as env
-from .env_files import EnvFiles
+from .env_files import EnvFiles, EnvOrigins
 from .keys import FILE, SERVICE
 from .merging import last_per_published_port, merge, settled
 from .nodes import Findings, Node, suggestion
 from .request import Request, Source
 from .shapes import Checker
+from .stand_ins import StandIn, write_stand_ins
 from .yaml_text import DEEPEST, parse
 
 KINDS = ("services", "networks", "volumes", "secrets", "configs")
@@ -42,6 +43,13 @@ class Project:
     replaced_name: str | None = None  # the value that NAME_VARIABLE had, if that is not the project's name
     notes: Sequence[str] = ()  # about its variables
     replaced_env_files: Mapping[str, list[str]] = field(default_factory=dict)  # missing, but imported
+    env_origins: Mapping[str, EnvOrigins] = field(default_factory=dict)  # by service
+    stand_ins: Mapping[str, StandIn] = field(default_factory=dict)  # by absolute path
+
+    def read_sent_file(self, path: Node) -> bytes:
+        """Return what tasks get for the file that a value names. Raises ComposeError."""
+        stand_in = self.stand_ins.get(path.value)
+        return stand_in.content if stand_in else self.request.content(path)
 
 
 def load(request: Request, findings: Findings, name_variable: str | None = None) -> Project:
@@ -82,12 +90,14 @@ def _load(request: Request, findings: Findings, name_variable: str | None) -> Pr
             services[key] = _with_files(service, found, request, own_variables, findings)
     findings.stop_if_refused()
     document = document.holding({**document.value, "services": document["services"].holding(services)})
+    stand_ins = write_stand_ins(document, request, files)
     env_files = [path for path in dict.fromkeys(request.opened) if path not in loader.paths]
     compose_files, replaced = list(dict.fromkeys(loader.paths)), None if given == name else given
     notes = [*stored.differences(request), *dict.fromkeys(files.notes), *stored.unused(request, files.handed)]
-    return Project(
+    project = Project(
         name, document, inactive, request, findings, compose_files, env_files, blanks, replaced, notes, files.replaced
     )
+    return replace(project, env_origins=files.origins, stand_ins=stand_ins)
 
 
 def outline(request: Request) -> tuple[str, list[str]]:
@@ -133,7 +143,9 @@ def _with_files(
     service: Node, found: Mapping[str, str], request: Request, variables: Mapping[str, str], findings: Findings
 ) -> Node:
     """Merge what a service's env files and label files give into its `environment` and `labels`."""
-    own = {name: variables.get(name) if node.value is None else node for name, node in service["environment"].items()}
+    own = dict(service["environment"].items())
+    for name in [name for name, node in own.items() if node.value is None]:
+        own[name] = replace(service["environment"].wrap(variables.get(name)), variables=(name,))
     labels: dict[str, str] = {}
     for path in service["label_file"]:
         labels.update(env.env_file(request.content(path), request.shown(path.value), labels, findings))

@@ -48,6 +48,7 @@ class Request:
     stored: Variables = field(default_factory=dict)
     layers: Layers = field(default_factory=dict, repr=False)  # where `variables` come from
     local_variables: Mapping[str, str] = field(default_factory=dict, repr=False)  # `variables` without the cluster
+    is_searched: bool = False  # COMPOSE_FILE or the usual names have given `sources`
 
     def shown(self, path: str) -> str:
         """Shorten a path for messages."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from .nodes import RESET, Findings, Node, suggestion
-from .variables import MissingVariable, blanks_in, substitute
+from .variables import MissingVariable, blanks_in, references_in, substitute
 
 
 class KeySupport(enum.Enum):
@@ -127,7 +127,8 @@ class Checker:
             self.findings.lacks_variable |= isinstance(error, MissingVariable)
             self.findings.refuse(node, str(error))
             return node.holding(None)
-        return replace(node, value=text, text=text, pwd_base=self.folder if self._is_from_pwd(node.value, text) else "")
+        base = self.folder if self._is_from_pwd(node.value, text) else ""
+        return replace(node, value=text, text=text, pwd_base=base, variables=tuple(sorted(references_in(node.value))))
 
     def _is_from_pwd(self, written: str, text: str) -> bool:
         """Whether a value starts at this machine's working folder. An env file may have put $PWD into a variable."""

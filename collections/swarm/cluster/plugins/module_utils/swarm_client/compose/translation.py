@@ -26,6 +26,7 @@ from .project import Project
 from .services import service_of
 from .shapes import KeySupport, keys_in
 from .steps import step_of
+from .uses import Uses
 
 _SERVICE_NAME = re.compile(r"[a-zA-Z0-9]([-_]*[a-zA-Z0-9])*")
 _LONGEST_NAME = 63
@@ -80,6 +81,7 @@ def _translate(project: Project, recall: Recall) -> Translation:
             builds=_recipes(built, local, project),
             folders=local.described(),
             gaps=local.gaps,
+            outer_copies=local.list_outer_copies(),
             former_values=former_values(project),
             strays=[it for name, node in services.items() for it in stray_paths(in_cluster(name), node, project)],
         )
@@ -106,6 +108,8 @@ def _variables(project: Project) -> VariableFacts:
         emptied=stored.emptied(project.request),
         blanks=project.findings.blanks,
         unset=unset,
+        uses=[] if project.request.stack_file else Uses(project).all,
+        env_files={in_cluster(name): origins.files for name, origins in project.env_origins.items()},
     )
 
 

@@ -20,6 +20,11 @@ LOCAL = "local"
 BRACES = '{{"{{"}}'
 """How a template says {{."""
 ALLOW_EMPTY = "--allow-empty (allow_empty in Ansible)"
+ALLOW_LOCAL = "--allow-local (allow_local in Ansible)"
+STAND_IN_HEADER = "# Written by swarm from the stored variables."
+"""The first line of an env file that is made from the stored variables."""
+OWN_HEADER = "# From the machine that has deployed."
+"""The line before its other variables, if it has any."""
 
 
 class Step(TypedDict):
@@ -118,6 +123,15 @@ class Blank(TypedDict):
     after: str  # begins with the default
 
 
+class Use(TypedDict):
+    """A place where an input (resources/inputs.py) enters a service's spec."""
+
+    name: str
+    service: str  # "" for each service that has the secret or config
+    part: str  # as checks/spec_parts.py names it
+    value: str  # "" if the input gives the whole part, or is secret
+
+
 class VariableFacts(TypedDict, total=False):
     """What the files' reader has seen of the variables."""
 
@@ -130,6 +144,8 @@ class VariableFacts(TypedDict, total=False):
     emptied: list[str]  # says where an empty value wins over a stored one
     blanks: list[Blank]
     unset: dict[str, list[str]]  # by service: the names that its environment lists, and that no source has
+    uses: list[Use]
+    env_files: dict[str, list[str]]  # by service: the env files that it names
 
 
 @dataclass(frozen=True)
@@ -149,6 +165,7 @@ class Desired:
     contents: dict[str, str] = field(default_factory=dict, repr=False)
     gaps: list[Gap] = field(default_factory=list)
     strays: list[StrayPath] = field(default_factory=list)
+    outer_copies: dict[str, str] = field(default_factory=dict)  # the place of each content outside of the project
     former_values: list[FormerValue] = field(default_factory=list, repr=False)
     variables: VariableFacts = field(default_factory=VariableFacts, repr=False)
     stack_file: bool = False  # it means what it means to `docker stack deploy`
@@ -187,7 +204,8 @@ class Options:
     lenient: bool = False
     take_over: bool = False  # the stack may be another project's
     allow_empty: bool = False  # nothing may replace something
-    allow_older: bool = False  # the commit may be an ancestor of the one that runs
+    allow_older: bool = False  # the commit need not contain the one that runs
+    allow_local: bool = False  # this checkout's own files and values may replace those of another
     drop_writes: bool = False  # what tasks have written to their content may go
     keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
     keep_project: Sequence[str] = ()

@@ -12,8 +12,9 @@ from ..resources import repositories
 from ..resources.service import Services
 from .changes import Plan
 from .checking import hidden_externals, refusals_of
-from .checks import ancestry, former_name, neighbours, variables
+from .checks import ancestry, former_name, machine, mounted_env, neighbours, variables
 from .data import new_volumes
+from .data.outer_folders import review_outer_folders
 from .desired import Desired, Options
 from .image import platforms
 from .plan import selection
@@ -44,6 +45,7 @@ def _uses_key(review: Review) -> bool:
 
 def _of_neighbours(review: Review) -> list[str]:
     neighbours.review(review.desired, review.state, review.options, review.plan)
+    review_outer_folders(review.desired, review.state, review.plan)
     if (unseen := neighbours.unseen(review.desired, review.state, review.plan)) and _uses_key(review):
         review.plan.warnings += unseen
     return []  # it adds them to the plan
@@ -64,13 +66,19 @@ CHECKS: list[Check] = [
     _of_neighbours,
     lambda it: selection.refusals(it.desired, it.state, it.plan),
     lambda it: [] if it.options.lenient else hidden_externals(it.client, it.desired, it.state),
-    lambda it: ancestry.refusals(it.desired, it.state, it.options, it.plan),
     lambda it: former_name.refusals(it.desired, it.state, it.plan),
     lambda it: review_taken(it.desired, it.plan),
     lambda it: closed_to_key(it.services, it.desired, it.state, it.options),
-    lambda it: variables.review(it.desired, it.state, it.options, it.plan),
 ]
 """All of them run, and their refusals hold in check mode too."""
+
+LOSS_CHECKS: list[Check] = [
+    lambda it: ancestry.refusals(it.desired, it.state, it.options, it.plan),
+    lambda it: variables.review(it.desired, it.state, it.options, it.plan),
+    lambda it: mounted_env.find_refusals(it.desired, it.state, it.options, it.plan),
+    lambda it: machine.find_refusals(it.desired, it.state, it.options, it.plan),
+]
+"""The same for checks that only ask for consent. The plan is complete, so the cluster's checks still run."""
 
 CLUSTER_CHECKS: list[Check] = [
     _of_the_cluster,
@@ -78,7 +86,7 @@ CLUSTER_CHECKS: list[Check] = [
     lambda it: platforms.review(it.desired, it.state, it.options, it.plan),
     lambda it: NewImages(it.services, it.desired, it.state, it.plan).refusals(),
 ]
-"""Each runs only if nothing is refused yet. In check mode they warn: earlier tasks may remove the causes."""
+"""Each runs only if nothing else is refused yet. In check mode they warn: earlier tasks may remove the causes."""
 
 
 def check_plan(review: Review, warnings: list[str]) -> None:
@@ -89,11 +97,13 @@ def check_plan(review: Review, warnings: list[str]) -> None:
         plan.warnings.clear()  # they would advise changes to another project's stack
     for check in CHECKS:
         plan.refusals += check(review)
-    refusals = plan.refusals
+    refusals = list(plan.refusals)
+    for check in LOSS_CHECKS:
+        plan.refusals += check(review)
     for check in CLUSTER_CHECKS:
         refusals = refusals or list(check(review))
     values = desired.variables.get("confidential", {})
-    refusals = [variables.masked(text, values) for text in refusals]
+    refusals = [variables.masked(text, values) for text in (*plan.refusals, *refusals)]
     warnings += [variables.masked(text, values) for text in plan.warnings]
     if options.lenient and not plan.refusals:
         warnings += [f"the cluster would refuse this now: {text}" for text in refusals]

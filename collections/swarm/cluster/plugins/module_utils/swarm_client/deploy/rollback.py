@@ -20,7 +20,7 @@ from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
 from ..resources.stack import KINDS
 from . import progress
-from .changes import CreateNetwork, DeclareService, Plan, Remove, Revive
+from .changes import CreateNetwork, DeclareService, Plan, Remove, Revive, describe_new_schema
 from .data.merges import order_for
 from .data.project_folders import ORDER, PATH, labels_on, shown, version_of
 from .data.writes import content_of
@@ -82,7 +82,20 @@ def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
     if any(FILES in labels_on(mount) for change in declared.values() for mount in mounts_in(change.spec)):
         plan.notes.append("Merged folders get that deployment's files, except those that a task has changed.")
     plan.notes.append(f"No migration or other job runs{': ' + ', '.join(sorted(skipped)) if skipped else ''}.")
+    if declared and (migrations := _find_newer_jobs(once, kept, state)):
+        plan.notes.append(describe_new_schema(migrations, list(declared)))
     return plan
+
+
+def _find_newer_jobs(names: set[str], kept: dict[str, Json], state: State) -> list[str]:
+    """Return those of these services that have completed in a version that the kept deployment did not have."""
+    found = []
+    for name in sorted(names & state.services.keys()):
+        done = [task for task in state.tasks_of(state.services[name]) if task["Status"]["State"] == "complete"]
+        last = max(done, key=lambda task: task.get("CreatedAt", ""), default=None)
+        if last and read(last, "Spec.ContainerSpec") != read(kept.get(name), "Spec.TaskTemplate.ContainerSpec"):
+            found.append(state.short(name))
+    return found
 
 
 def _is_left_alone(service: Json, state: State) -> bool:

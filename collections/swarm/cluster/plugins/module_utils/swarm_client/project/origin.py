@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import subprocess
@@ -12,12 +13,16 @@ from pathlib import Path
 from ..api.answers import Json
 from ..compose.build_context import Context
 from ..compose.builds import Build
+from ..compose.content import Content
+from ..compose.copied_paths import find_patterns, is_copied
 from ..compose.project import Project
 from ..deploy.rollout.lock import this_user
 from ..resources.repositories import remote_of
+from .inputs import describe_inputs
 
 MOST_ANCESTORS = 1000
 MOST_RECORDED = 100  # ancestors in an entry of the history
+MOST_NEARBY = 1000  # YAML files
 MOST_CLONES = 5  # in a chain of local remotes
 _PLACES = ("GIT_DIR", "GIT_WORK_TREE")
 _BATCH = 200  # paths in one command line
@@ -28,16 +33,20 @@ def origin_of(project: Project, builds: Iterable[Build]) -> Json:
     """Call it after the translation, which reads the mounted files. The commit ends in -dirty if anything that is
     deployed differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere.
 
-    `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty."""
+    `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty.
+    `Nearby` lists the files that another deployment may have used as compose files."""
     folder = project.request.folder
     has_files = any(isinstance(source, str) for source in project.request.sources)
     origin = place_of(folder) if has_files else {}  # an inline definition has only the shell's folder
     files = [_shown(path, folder) for path in (*project.compose_files, *project.env_files)]
-    if not origin.get("Ancestors"):
+    tree = _WorkTree(folder) if origin.get("Ancestors") else None
+    if not project.request.stack_file:
+        origin["Inputs"] = describe_inputs(project, tree.is_tracked if tree else None)
+        origin["Nearby"] = _list_yaml_files(folder, tree.tracked if tree else [])
+    if tree is None:
         return {**origin, "User": this_user(), "Commit": "", "Files": files, "Uncommitted": []}
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
     settings = {*project.env_files, *secrets}
-    tree = _WorkTree(folder)
     uncommitted = [path for path in project.request.opened if tree.has_changed(path)]
     uncommitted += [path for path in project.request.opened if path not in settings and tree.lacks(path)]
     for context in (build.context for build in builds if build.context):
@@ -47,16 +56,34 @@ def origin_of(project: Project, builds: Iterable[Build]) -> Json:
         if tree.has_changed(context.folder) or tree.lacks(context.folder):
             uncommitted.append(context.folder)
         else:
-            uncommitted += tree.ignored_in(context.folder, context.paths)
+            uncommitted += _find_ignored(context, tree)
     is_dirty = uncommitted or tree.has_changed(folder)
     return {
         **origin,
-        **_relatives(folder, origin["Ancestors"]),
+        **_relatives(folder, origin),
         "User": this_user(),
         "Commit": origin["Ancestors"][0] + ("-dirty" if is_dirty else ""),
         "Files": files,
         "Uncommitted": [_shown(path, folder) for path in dict.fromkeys(uncommitted)],
     }
+
+
+def _find_ignored(context: Context | Content, tree: _WorkTree) -> list[str]:
+    """Return the ignored files that a folder's image has, or that a build reads."""
+    ignored = tree.ignored_in(context.folder, context.paths)
+    if not isinstance(context, Context):
+        return ignored
+    patterns = find_patterns(context.recipe)
+    return [path for path in ignored if is_copied(os.path.relpath(path, context.folder), patterns)]
+
+
+def _list_yaml_files(folder: str, tracked: list[str]) -> list[str]:
+    """Return the YAML files in a folder and in its repository, the nearest first."""
+    found = {*glob.glob("*.y*ml", root_dir=folder), *glob.glob("*compose*", root_dir=folder)}
+    real = os.path.realpath(folder)
+    found.update(os.path.relpath(path, real) for path in tracked if path.endswith((".yml", ".yaml")))
+    nearest = sorted(filter(str.isprintable, found), key=lambda path: (path.count("/"), path))[:MOST_NEARBY]
+    return [path for path in nearest if os.path.isfile(os.path.join(folder, path))]
 
 
 def _shown(path: str, folder: str) -> str:
@@ -66,35 +93,59 @@ def _shown(path: str, folder: str) -> str:
 
 def place_of(folder: str) -> Json:
     """A folder's `Source` (resources/repositories.py), all its `Remotes`, and its last commits as `Ancestors`.
+    `Time` is that of the last commit, and `IsFull` is false for a shallow clone.
     `GitError` says why git cannot read a repository that is there."""
     if not _is_below(folder, ".git", "HEAD") and not all(map(os.environ.get, _PLACES)):  # git would find nothing
         return {"Source": {"Remote": "", "Roots": [], "Path": ""}, "Remotes": [], "Ancestors": [], "GitError": ""}
     ancestors = _commits(folder, "--date-order", "HEAD")
-    ancestors += [parent[:_DIGITS] for parent in _headers(folder, "parent") if parent[:_DIGITS] not in ancestors]
+    parents, time = _read_head(folder)
+    ancestors += [parent for parent in parents if parent not in ancestors]
     remotes, roots = _repository(folder, MOST_CLONES)
-    path = _git(folder, "rev-parse", "--show-prefix").rstrip("/")
+    shallow, _newline, prefix = _git(folder, "rev-parse", "--is-shallow-repository", "--show-prefix").partition("\n")
+    path = prefix.rstrip("/")
     source = {"Remote": next(iter(remotes), ""), "Roots": roots, "Path": path.encode(errors="replace").decode()}
-    place = {"Source": source, "Remotes": remotes, "Ancestors": ancestors}
+    place = {"Source": source, "Remotes": remotes, "Ancestors": ancestors, "Time": time, "IsFull": shallow == "false"}
     return place if ancestors else {**place, "GitError": _why_unreadable(folder)}
 
 
-def _relatives(folder: str, ancestors: list[str]) -> Json:
-    """For deployment/ancestry.py: the commit's `Lineage`, its `Descendants`, and `Others` that are known to be none."""
+def _relatives(folder: str, place: Json) -> Json:
+    """Return the commit's `Lineage`, its `Descendants`, and `Others` that are known to be none. `Rewritten` are the
+    commits that this clone's branch has had and dropped, as a rebase does. deploy/checks/ancestry.py reads them."""
+    ancestors = place["Ancestors"]
     branch = _git(folder, "symbolic-ref", "--short", "HEAD")
     if not branch and os.environ.get("CI_COMMIT_SHA", "").startswith(ancestors[0]):  # GitLab checks out no branch
         branch = os.environ.get("CI_COMMIT_BRANCH", "")
-    time = re.search(r"> (\d{1,12}) ", "".join(_headers(folder, "committer")))
     lineage = {
         "Ancestors": ancestors[1 : MOST_RECORDED + 1],
-        "Time": int(time[1]) if time else 0,
+        "Time": place["Time"],
         "Branch": branch.encode(errors="replace").decode(),
     }
     beyond = _commits(folder, "--all", "^HEAD")
     descendants = _commits(folder, "--ancestry-path", "--all", "^HEAD") if beyond else []
     others = [it for it in beyond if it not in descendants] if len(descendants) < MOST_ANCESTORS else []
-    if others and _git(folder, "rev-parse", "--is-shallow-repository") != "false":
+    if not place["IsFull"]:
         others = []
-    return {"Lineage": lineage, "Descendants": descendants, "Others": others}
+    former = _commits(folder, "--walk-reflogs", f"refs/heads/{branch}") if branch else []
+    tips = [it for it in dict.fromkeys(former) if it not in ancestors][:_BATCH]
+    rewritten = _commits(folder, *tips, "^HEAD") if tips else []
+    found = {"Lineage": lineage, "Descendants": descendants, "Others": others, "Rewritten": rewritten}
+    return found | _measure_past(folder, ancestors, place["IsFull"])
+
+
+def _measure_past(folder: str, ancestors: list[str], is_full: bool) -> Json:
+    """Say how much of the past the ancestors cover: for a full clone all that is newer than the time `CompleteSince`,
+    and for a shallow one the commits whose `Parents` it knows."""
+    if is_full:
+        if len(ancestors) < MOST_ANCESTORS:
+            return {"CompleteSince": 0}
+        oldest = _git(folder, "rev-list", "--timestamp", "--max-count=1", ancestors[MOST_ANCESTORS - 1], "--")
+        return {"CompleteSince": int(oldest.split()[0])} if oldest else {}
+    parents = {ancestors[0]: _read_head(folder)[0]}
+    for line in _git(folder, "rev-list", "--parents", f"--max-count={MOST_RECORDED}", "HEAD", "--").splitlines():
+        commit, *known = (word[:_DIGITS] for word in line.split())
+        if known:
+            parents[commit] = known
+    return {"Parents": parents}
 
 
 def _commits(folder: str, *selection: str) -> list[str]:
@@ -102,10 +153,11 @@ def _commits(folder: str, *selection: str) -> list[str]:
     return [commit[:_DIGITS] for commit in listed.split()]
 
 
-def _headers(folder: str, name: str) -> list[str]:
-    """The values of a header of the raw commit. It names the parents also where a shallow clone lacks them."""
-    lines = _git(folder, "cat-file", "commit", "HEAD").partition("\n\n")[0].split("\n")
-    return [line.removeprefix(f"{name} ") for line in lines if line.startswith(f"{name} ")]
+def _read_head(folder: str) -> tuple[list[str], int]:
+    """Return the parents and the time of the raw commit. It names the parents also where a shallow clone lacks them."""
+    headers = _git(folder, "cat-file", "commit", "HEAD").partition("\n\n")[0]
+    time = re.search(r"(?m)^committer .*> (\d{1,12}) ", headers)
+    return [parent[:_DIGITS] for parent in re.findall(r"(?m)^parent (\w+)", headers)], int(time[1]) if time else 0
 
 
 def _is_below(folder: str, *names: str) -> bool:
@@ -149,13 +201,16 @@ class _WorkTree:
         options = ("-z", "--no-renames", "--untracked-files=normal", "--ignored=matching", "--ignore-submodules=none")
         status = _git(folder, "--no-optional-locks", "status", "--porcelain", *options)
         entries = [(it[:2], os.path.normpath(os.path.join(self._top, it[3:]))) for it in status.split("\0") if it]
+        self._index = list(filter(None, _git(self._top, "ls-files", "-z", "--stage", "-v").split("\0")))
+        self.tracked = [os.path.join(self._top, line.partition("\t")[2]) for line in self._index]
         self._changed = [path for code, path in entries if code != "!!"] + self._hidden_changes()
         self._ignored = {path for code, path in entries if code == "!!"}
+        self._untracked = {path for code, path in entries if code == "??"}
 
     def _hidden_changes(self) -> list[str]:
         """`git status` does not look at files with skip-worktree or assume-unchanged. A sparse checkout lacks some."""
         hashes = {}
-        for line in filter(None, _git(self._top, "ls-files", "-z", "--stage", "-v").split("\0")):
+        for line in self._index:
             facts, _tab, name = line.partition("\t")
             tag, mode, blob, _stage = facts.split()
             path = os.path.join(self._top, name)
@@ -176,6 +231,11 @@ class _WorkTree:
         real = os.path.realpath(path)
         is_ignored = any(_is_inside(real, it) for it in self._ignored)
         return is_ignored or not _is_inside(real, self._top) or not os.path.exists(real)
+
+    def is_tracked(self, path: str) -> bool:
+        """Whether every clone has a version of this file."""
+        real = os.path.realpath(path)
+        return not self.lacks(path) and not any(_is_inside(real, it) for it in self._untracked)
 
     def ignored_in(self, folder: str, paths: Iterable[str]) -> list[str]:
         """Those of these paths in a folder that git ignores."""

@@ -1,4 +1,4 @@
-"""Stops a deployment of an older commit than the one that runs, such as that of a slow pipeline. No I/O.
+"""Stops a deployment whose commit lacks the one that runs, as that of a slow pipeline or a stale clone does. No I/O.
 
 A shallow clone knows little more than its commit's parents, time and branch. The history keeps this *lineage* of each
 deployment, and together they often show how two commits are related. If they do not, only the times are left.
@@ -14,12 +14,12 @@ from ..desired import Desired, Options
 from ..state import State
 
 ALLOW_OLDER = "--allow-older (allow_older in Ansible)"
-_COMPLETE = ("succeeded", "submitted", "found")
+COMPLETE = ("succeeded", "submitted", "found")
 
 
 def running_entry(state: State) -> Json:
     """The last deployment or rollback that has reached its services; {} if there is none, or the stack is down."""
-    complete = [entry for entry in state.history if entry["Result"] in _COMPLETE]
+    complete = [entry for entry in state.history if entry["Result"] in COMPLETE]
     return complete[-1] if complete and state.services else {}
 
 
@@ -49,25 +49,41 @@ def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> li
     runs = f"commit {theirs}, which stack {state.stack} runs"
     if commit.precedes(theirs):
         finding = f"commit {ours} is an ancestor of {runs}"
-    elif not commit.is_older_than(theirs):
-        return []
-    elif commit.may_precede(theirs):
+    elif commit.is_older_than(theirs) and commit.may_precede(theirs):
         finding = (
             f"commit {ours} is probably an ancestor of {runs}. This is a guess: it is older and on the same branch, "
             f"but this clone lacks the commits between them. A full, current clone can tell"
         )
+    elif commit.lacks(theirs):
+        finding = f"commit {ours} does not contain {runs}"
+        if commit.shares_branch(theirs) and theirs not in origin["Rewritten"] and not options.allow_older:
+            return [_explain_divergence(finding, running)]
+        plan.warnings.append(finding)
+        return []
     else:
-        plan.warnings.append(f"commit {ours} is older than {runs}, but it is not known to be its ancestor")
+        if commit.is_older_than(theirs):
+            plan.warnings.append(f"commit {ours} is older than {runs}, but it is not known to be its ancestor")
         return []
     if options.allow_older:
         plan.warnings.append(finding)
         return []
-    same = (origin["Commit"], ours) if is_partial(origin) else (origin["Commit"],)
+    return [_explain_age(finding, origin, state)]
+
+
+def _explain_divergence(finding: str, running: Json) -> str:
+    return (
+        f"{finding}, so the changes of deployment {running['Number']} by {running['User']} would be lost.\n"
+        f"Pull that commit, and deploy again. To replace it on purpose, as after a rebase, deploy with {ALLOW_OLDER}."
+    )
+
+
+def _explain_age(finding: str, origin: Json, state: State) -> str:
+    same = (origin["Commit"], commit_of(origin)) if is_partial(origin) else (origin["Commit"],)
     kept = [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]
     back = f"deploy with {ALLOW_OLDER}; `swarm rollback` cannot restore this one, which the history does not keep"
     if kept:
         back = f"run `swarm rollback {kept[-1]}`, or deploy with {ALLOW_OLDER}"
-    return [f"{finding}.\nDeploy the newest commit. To go back on purpose, {back}."]
+    return f"{finding}.\nDeploy the newest commit. To go back on purpose, {back}."
 
 
 class _Commit:
@@ -98,13 +114,29 @@ class _Commit:
         earlier = self._reached_from(commit)
         return commit != self._ours and not earlier.isdisjoint([self._ours, *self._origin.get("Descendants", ())])
 
+    def lacks(self, commit: str) -> bool:
+        """Whether the clone shows enough of the past to rule out that ours descends from a commit."""
+        since = self._origin.get("CompleteSince")
+        if since is not None:
+            return not since or since < self._lineages.get(commit, {}).get("Time", 0)
+        parents, seen, due = self._origin.get("Parents", {}), self._reached_from(commit), [self._ours]
+        while due:  # each line of a shallow clone must end at an ancestor of that commit
+            if (known := parents.get(due.pop())) is None:
+                return False
+            due += [it for it in known if it not in seen]
+            seen.update(known)
+        return True
+
+    def shares_branch(self, commit: str) -> bool:
+        """Whether a commit was deployed from the branch that ours is on."""
+        branch = self._origin["Lineage"]["Branch"]
+        return bool(branch) and branch == self._lineages.get(commit, {}).get("Branch")
+
     def is_older_than(self, commit: str) -> bool:
         """By the committers' clocks."""
         return bool(self._origin["Lineage"]["Time"] < self._lineages.get(commit, {}).get("Time", 0))
 
     def may_precede(self, commit: str) -> bool:
         """Whether both are on one branch, and nothing shows that they have diverged, as after a force-push."""
-        branch = self._origin["Lineage"]["Branch"]
         have_diverged = not self._reached_from(commit).isdisjoint(self._reached_from(self._ours))
-        is_same_branch = bool(branch) and branch == self._lineages[commit]["Branch"]
-        return is_same_branch and not have_diverged and commit not in self._origin["Others"]
+        return self.shares_branch(commit) and not have_diverged and commit not in self._origin["Others"]

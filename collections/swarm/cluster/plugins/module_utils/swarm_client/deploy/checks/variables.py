@@ -14,7 +14,7 @@ from ...resources import blobs
 from ...resources.patch import labels_of, read
 from ...resources.stack_variables import Variables
 from ..changes import CreateBlob, DeclareService, Plan
-from ..desired import ALLOW_EMPTY, BRACES, VALUE_EDGE, Blank, Desired, Options
+from ..desired import ALLOW_EMPTY, BRACES, STAND_IN_HEADER, VALUE_EDGE, Blank, Desired, Options
 from ..state import State, mounts_in
 
 HIDDEN, HIDDEN_NEW = "(hidden)", "(hidden, new)"
@@ -176,6 +176,8 @@ def _hidden(old: Any, new: Any, values: Mapping[str, str] | None) -> tuple[Any, 
 
 def hidden_diff(before: Json, after: Json, desired: Desired) -> tuple[Json, Json]:
     """The same for an object that is no service, such as a config whose content has a variable."""
+    if STAND_IN_HEADER in str(after):  # its values may be short, quoted or this machine's
+        return _hidden(before, after, {**desired.variables["confidential"], "": STAND_IN_HEADER})
     values = desired.variables.get("confidential")
     return _hidden(before, after, values) if values else (before, after)
 

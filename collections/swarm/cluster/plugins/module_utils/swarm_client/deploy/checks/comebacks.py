@@ -1,0 +1,93 @@
+"""Stops a rollback that would bring back what somebody has replaced or closed on purpose. No I/O.
+
+A rollback undoes what the project's files have changed. A rotated password is not such a change, and a guard or a
+closed database port must not go unnoticed with a bad release.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from ...api.answers import Json
+from ...resources import inputs, repositories
+from ...resources.stack_variables import Variables
+from ..changes import Plan
+from ..desired import STAND_IN_HEADER
+from ..state import State
+from ..traffic import guards, public_ports
+from .machine import find_entry
+from .mounted_env import read_entries
+from .spec_parts import Parts, read_both_versions
+from .variables import SHORTEST
+
+_WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")
+
+
+def find_refusals(state: State, plan: Plan, variables: Variables, listed: list[Json], restored: Json) -> list[str]:
+    """Return each reason with its remedy. `listed` has the times of the stored variables, and `restored` is the entry
+    of the history that the plan restores."""
+    rotated = {name: variables[name].value for name in sorted(_find_rotated(listed, restored) & variables.keys())}
+    openings = [*guards.losses(plan), *public_ports.reopened_databases(plan)]
+    found = [
+        f"{text.rstrip('.')}. To keep that closed, revert the commit's other changes and deploy." for text in openings
+    ]
+    for short, change in plan.services.items():
+        present, former = read_both_versions(change, state, plan)
+        names = [*_find_values(present, former, variables, restored), *_find_in_configs(present, former, rotated)]
+        names += _find_secrets(present, former, find_entry(state, short))
+        if names:
+            found.append(
+                f"service {change.name} would get back the replaced value of {', '.join(dict.fromkeys(names))}. "
+                f"To keep the present value, check out the old commit and run `swarm deploy --allow-older`."
+            )
+    return [*found, "To restore all of this on purpose, add --allow-older."] if found else []
+
+
+def _find_values(present: Parts, former: Parts, variables: Variables, restored: Json) -> Iterator[str]:
+    """Yield the stored variables that the service has now, and that had another value then."""
+    changed = {part: text for part, text in former.items() if text and text != present.get(part)}
+    sources = (restored.get("Inputs") or {}).get("Sources", variables)
+    used = {inputs.split_entry(name)[0] for name in sources}
+    for name, stored in variables.items():
+        value, own = stored.value, f"variable {name}"
+        if _is_tag(value, present):
+            continue
+        if own in changed and present.get(own, value) == value != changed[own]:
+            yield name
+        for part, text in changed.items() if len(value) >= SHORTEST and name in used else ():
+            if part.startswith(_WITH_VALUES) and value in present.get(part, "") and value not in text:
+                yield name
+
+
+def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]:
+    """Yield the secrets that go back although no commit has changed them."""
+    sources = (running.get("Inputs") or {}).get("Sources", {})
+    outside = (inputs.CHECKOUT, inputs.ENVIRONMENT, inputs.OPTION) if repositories.commit_of(running) else ()
+    for part, text in present.items():
+        is_secret = part.startswith("secret ") and sources.get(part) in (inputs.STORED, *outside)
+        if is_secret and former.get(part, text) != text:
+            yield f"the {part}"
+
+
+def _find_rotated(listed: list[Json], restored: Json) -> set[str]:
+    """Return the stored variables that were changed, and not only added, after a deployment."""
+    since = datetime.fromisoformat(restored["CreatedAt"])
+    changed = [it for it in listed if it["UpdatedAt"] != it["CreatedAt"]]
+    return {it["Name"] for it in changed if datetime.fromisoformat(it["UpdatedAt"]) > since}
+
+
+def _find_in_configs(present: Parts, former: Parts, rotated: dict[str, str]) -> Iterator[str]:
+    """Yield the changed variables in the configs that go back. The history does not show a config's old content."""
+    for part, text in present.items():
+        if not part.startswith("file ") or former.get(part, text) == text:
+            continue
+        entries = read_entries(text) if text.startswith(STAND_IN_HEADER) else {}
+        for name, value in rotated.items():
+            if (name in entries or (len(value) >= SHORTEST and value in text)) and not _is_tag(value, present):
+                yield f"{name} in the {part}"
+
+
+def _is_tag(value: str, present: Parts) -> bool:
+    """Whether a value is the tag of the service's image, and so belongs to its release."""
+    return present.get("image", "").endswith(f":{value}")

@@ -1,0 +1,106 @@
+"""Divides a service's spec into the parts that a line of a compose file can set, each as a text. No I/O."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+
+from ...api.answers import Json
+from ...resources import blobs
+from ...resources.patch import labels_of, read
+from ..changes import CreateBlob, DeclareService, Plan
+from ..desired import BRACES
+from ..state import State, mounts_in
+
+Parts = dict[str, str]
+_CONTAINER = "TaskTemplate.ContainerSpec"
+FIELDS = {
+    "build": f"{_CONTAINER}.Image",
+    "command": f"{_CONTAINER}.Args",
+    "entrypoint": f"{_CONTAINER}.Command",
+    "healthcheck": f"{_CONTAINER}.Healthcheck",
+    "user": f"{_CONTAINER}.User",
+    "group_add": f"{_CONTAINER}.Groups",
+    "hostname": f"{_CONTAINER}.Hostname",
+    "working_dir": f"{_CONTAINER}.Dir",
+    "extra_hosts": f"{_CONTAINER}.Hosts",
+    "dns": f"{_CONTAINER}.DNSConfig",
+    "cap_add": f"{_CONTAINER}.CapabilityAdd",
+    "cap_drop": f"{_CONTAINER}.CapabilityDrop",
+    "read_only": f"{_CONTAINER}.ReadOnly",
+    "sysctls": f"{_CONTAINER}.Sysctls",
+    "logging": "TaskTemplate.LogDriver",
+    "restart": "TaskTemplate.RestartPolicy",
+    "network_mode": "TaskTemplate.Networks",
+    "mem_limit": "TaskTemplate.Resources.Limits.MemoryBytes",
+    "cpus": "TaskTemplate.Resources.Limits.NanoCPUs",
+    "scale": "Mode.Replicated.Replicas",
+    "deploy.replicas": "Mode.Replicated.Replicas",
+    "deploy.resources.limits.memory": "TaskTemplate.Resources.Limits.MemoryBytes",
+    "deploy.resources.limits.cpus": "TaskTemplate.Resources.Limits.NanoCPUs",
+    "deploy.resources.reservations": "TaskTemplate.Resources.Reservations",
+    "deploy.placement.constraints": "TaskTemplate.Placement.Constraints",
+}
+"""The field of a spec for each key of a service that is one part."""
+
+
+def read_both_versions(change: DeclareService, state: State, plan: Plan) -> tuple[Parts, Parts]:
+    """Return the parts of a service as it is deployed, and as it is planned. A new service has no deployed parts."""
+    configs = {name: base64.b64decode(read(it, "Spec.Data") or "") for name, it in state.blobs["config"].items()}
+    configs |= {it.name: it.wanted.data for it in plan.changes if isinstance(it, CreateBlob) and it.kind == "config"}
+    planned_blobs = _read_blobs(change.spec, configs)
+    planned = _read_settings(change.spec) | planned_blobs
+    if change.current:
+        return _read_settings(change.current["Spec"]) | _read_blobs(change.current["Spec"], configs), planned
+    departed = state.departed.get(change.name)  # its secrets and configs are gone, so they count as unchanged
+    return (_read_settings(departed["Spec"]) | planned_blobs if departed else {}), planned
+
+
+def _read_settings(spec: Json) -> Parts:
+    labels = {**labels_of(spec), **(read(spec, f"{_CONTAINER}.Labels") or {})}
+    parts = {key: _spell_value(read(spec, field)) for key, field in FIELDS.items()}
+    parts["image"] = parts["build"].partition("@")[0]
+    addresses = [labels.get(f"swarm.publish.{name}") for name in ("ports", "addresses")]
+    parts["ports"] = _spell_value([read(spec, "EndpointSpec.Ports"), *addresses])
+    parts |= {f"label {name}": text for name, text in labels.items()}
+    for entry in read(spec, f"{_CONTAINER}.Env") or []:
+        name, _sign, value = entry.replace(BRACES, "{{").partition("=")
+        parts[f"variable {name}"] = value
+    for mount in mounts_in(spec):
+        folder = (read(mount, "VolumeOptions.Labels") or {}).get("swarm.volumes.path")
+        parts[f"mount at {mount['Target']}"] = folder or mount.get("Source", "")
+    return parts
+
+
+def _read_blobs(spec: Json, configs: dict[str, bytes]) -> Parts:
+    """Return the content of each config, and the version of each secret."""
+    labels = labels_of(spec)
+    secrets = [it["SecretName"] for it in read(spec, f"{_CONTAINER}.Secrets") or []]
+    for label in blobs.secret_labels(labels):
+        secrets += map(str.strip, labels[label].split(","))
+    parts = {f"secret {_strip_version(name)}": name for name in secrets}
+    for entry in read(spec, f"{_CONTAINER}.Configs") or []:
+        content = configs.get(entry["ConfigName"], b"").decode(errors="surrogateescape")
+        parts[f"config {_strip_version(entry['ConfigName'])}"] = parts[f"file {read(entry, 'File.Name')}"] = content
+    return parts
+
+
+def _strip_version(name: str) -> str:
+    return re.sub(r"_v[0-9]+$", "", name)
+
+
+def _spell_value(value: object) -> str:
+    """Return a text that does not depend on the order of keys, or on whether empty fields are left out."""
+    if isinstance(value, dict):
+        value = [f"{key}={text}" for key in sorted(value) if (text := _spell_value(value[key]))]
+    if isinstance(value, list):
+        return " " + "".join(f"{_spell_value(item)} " for item in value) if value else ""
+    return value if isinstance(value, str) else json.dumps(value) if value else ""
+
+
+def has_same_value(value: str, deployed: str, planned: str) -> bool:
+    """Whether a variable's value is in both texts between the same characters. Then something else has changed."""
+    pattern = re.compile(f"(?=(.{re.escape(value)}.))", re.DOTALL)
+    before, after = (set(pattern.findall(f"\0{text}\0")) for text in (deployed, planned))
+    return bool(value and after) and after <= before

@@ -68,6 +68,12 @@ def test_the_check_of_an_earlier_deployment_is_no_evidence(check, update):
     assert (status.state, status.text, status.evidence) == (READY, "1/1 running", "")
 
 
+def test_an_update_without_a_way_back_fails_later_deployments_until_it_answers():
+    found = make_checked("failed", "completed")
+    found["AnswerCheck"]["Rechecks"] = True
+    assert read_late_status(Watch(False, frozenset(), earlier_check=found["AnswerCheck"]), found).answers_badly
+
+
 def test_a_version_is_not_live_while_a_task_gets_no_visitors():
     standby = [{**RUNNING[0], "Standby": True}]
     assert read_late_status(Watch(True, frozenset()), make_checked("checking", "updating"), standby).state == WORKING

@@ -160,7 +160,7 @@ class Watch:
                 counts = f"{status.running}/{status.desired} running"
                 return replace(status, state=UP, text=f"{counts}; {evidence or 'checking its answers'}")
             return status if status.state == FAILED else replace(status, text=text)
-        if check["State"] == "failed" and is_up and not read(service, "UpdateStatus.State"):
+        if check["State"] == "failed" and is_up and (check.get("Rechecks") or not read(service, "UpdateStatus.State")):
             text = f"it runs, but does not work: {evidence}"
             return replace(status, state=UP, text=text, evidence=evidence, answers_badly=True)
         if check == self.earlier_check:

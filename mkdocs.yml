@@ -96,6 +96,7 @@ nav:
           - reference/limits.md
       - Applications:
           - reference/deploy.md
+          - reference/answer-checks.md
           - reference/deploy-data.md
           - reference/daily-work.md
           - reference/builds.md

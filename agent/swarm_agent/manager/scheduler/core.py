@@ -112,7 +112,7 @@ class SchedulerCore:
                 for task in tasks:
                     decisions += self._decide_single(task, stamp)
             else:
-                search = Search(self.nodes, Demand(tasks[0], self.nodes.verdicts), now)
+                search = Search(self.nodes, Demand(tasks[0], self.nodes.verdicts), now, standby=tasks[0].standby)
                 decided, free = self._follow_data(tasks, search.demand, now)
                 decisions += decided + self._place(free, search, stamp)
                 limit -= search.checked // SEARCH

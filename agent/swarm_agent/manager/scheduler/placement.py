@@ -2,7 +2,8 @@
 
 Tasks are placed one at a time on the best node. Nodes with many recent failures of this service version rank last,
 and those with a short disk or a fault just before them. Among the rest, the node with the fewest tasks of the service
-wins, then the one with the fewest tasks in total.
+wins, then the one with the fewest tasks in total. A task on standby belongs to a version that will replace all others.
+So it first avoids the tasks of its own version.
 
 Placement preferences split the nodes into *parts* by label value; a missing label counts as a separate value. At each
 level, a task goes to the part that has room and the fewest tasks of the service. The result matches Swarm's evenly
@@ -17,18 +18,19 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from swarm_agent.manager.predicates import is_live
 from swarm_agent.model.specs import PlacementPreference
 from swarm_client.rules.constraints import ENGINE_LABEL, NODE_LABEL
 
 from .filters import Demand
-from .node_set import NodeInfo, NodeSet
+from .node_set import NodeInfo, NodeSet, failure_key
 
 MAX_LEVELS = 64
 """Maximum number of preferences that the search uses. It recurses once for each, and Python limits recursion."""
 
 Rank = tuple[Any, ...]
 """Orders the nodes, smaller is better: on each level whether it is avoided and the service's tasks in its part;
-then penalty, tasks of the service, total tasks, `turn`, and the node itself.
+then penalty, `_count_peers`, tasks of the service, total tasks, `turn`, and the node itself.
 `turn` is unique, so nodes are never compared."""
 
 
@@ -50,8 +52,9 @@ class Search:
     penalty, because no later node can be better. So most searches check only a few nodes.
     """
 
-    def __init__(self, nodes: NodeSet, demand: Demand, now: int) -> None:
+    def __init__(self, nodes: NodeSet, demand: Demand, now: int, *, standby: bool = False) -> None:
         self.demand = demand
+        self._standby = standby
         self.checked = 0
         """Number of nodes checked: the cost of the search."""
         self._nodes = nodes
@@ -77,7 +80,7 @@ class Search:
     def _part(self, nodes: list[NodeInfo], labels: tuple[str, ...]) -> Iterator[Rank]:
         """The ranks within one part, each preceded by the number of the service's tasks that the part has by then."""
         service_id = self.demand.service_id
-        tasks = sum(info.by_service[service_id] for info in nodes if service_id in info.by_service)
+        tasks = sum(self._count_peers(info) for info in nodes if service_id in info.by_service)
         for count, rank in enumerate(self._spread(nodes, labels), start=tasks):
             yield rank[-1].avoided, count, *rank
 
@@ -91,7 +94,7 @@ class Search:
                 if self.demand.refuses(info) is None:
                     rank = self._rank(info)
                     heapq.heappush(eligible, rank)
-                    if rank[:2] == (0, 0):
+                    if rank[:3] == (0, 0, 0):
                         break
             if not eligible:
                 return
@@ -103,4 +106,11 @@ class Search:
     def _rank(self, info: NodeInfo) -> Rank:
         penalty = info.penalty(self.demand.key, self._now) if info.failures else 0
         of_service = info.by_service.get(self.demand.service_id, 0)
-        return penalty + info.avoided, of_service, info.active, info.turn, info
+        peers = self._count_peers(info) if self._standby else of_service
+        return penalty + info.avoided, peers, of_service, info.active, info.turn, info
+
+    def _count_peers(self, info: NodeInfo) -> int:
+        """Return how many of the node's tasks will serve beside the new one."""
+        if not self._standby:
+            return info.by_service[self.demand.service_id]
+        return sum(failure_key(task) == self.demand.key and is_live(task) for task in info.tasks.values())

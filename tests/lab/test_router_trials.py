@@ -5,7 +5,15 @@ import asyncio
 import pytest
 
 from swarm_agent.model.routing.route_rules import RouteRules
-from swarm_agent.model.routing.trials import NO_ANSWER, Tally, TaskProbe, TrialFindings, TrialOrder, TrialOrders
+from swarm_agent.model.routing.trials import (
+    NO_ANSWER,
+    Silence,
+    Tally,
+    TaskProbe,
+    TrialFindings,
+    TrialOrder,
+    TrialOrders,
+)
 from tests.support.router_rig import SHOP, haproxy, idle, rig, route
 from tests.support.waiting import until
 
@@ -70,3 +78,15 @@ async def test_failures_count_on_a_path_that_has_worked(rig, rules):
             await rig.text("shop.test", f"{path}?n={number}")
     await until(lambda: findings(rig).new == Tally(30, 20), describe=lambda: str(findings(rig)))
     assert findings(rig).excused == 9
+
+
+async def test_requests_without_an_answer_are_counted_while_they_wait_and_when_their_clients_leave(rig):
+    order(rig, "a")
+    await rig.add_task("shop", "b")
+    await answering(rig)
+    async with rig.websocket("shop.test"), rig.request("shop.test", "/stream"):
+        waiting = [asyncio.create_task(rig.text("shop.test", "/hang")) for _ in range(3)]
+        await until(lambda: findings(rig).new_silence == Silence(11, 3, 0), describe=lambda: str(findings(rig)))
+    for request in waiting:
+        request.cancel()
+    await until(lambda: findings(rig).new_silence == Silence(11, 3, 3), describe=lambda: str(findings(rig)))

@@ -10,7 +10,7 @@ from swarm_agent.model import levels
 from swarm_agent.model.routing.trials import NO_ANSWER, Tally, TrialFindings, TrialReport, trial_id
 from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
 
-from .trial_world import AT_ONCE, LABELS, ROLLING, STOP_FIRST, now, with_site
+from .trial_world import ABANDONED, AT_ONCE, HANGS, LABELS, ROLLING, STOP_FIRST, now, with_site
 
 CHECK = "swarm.update.check"
 in_each_order = pytest.mark.parametrize("config", [ROLLING, AT_ONCE, STOP_FIRST], ids=["rolling", "once", "stop"])
@@ -66,7 +66,7 @@ async def test_a_good_version_passes_with_its_evidence(site, config):
     assert site.check.evidence == "no visitors; / answered 200"
     site.invite(30)
     assert await site.deploy("v3") == "completed"
-    assert site.check.evidence.endswith(" requests, none failed")
+    assert site.check.evidence.endswith(" requests, none failed") and not site.check.doubtful
     assert len(site.servers) == 2 and site.serving == ["v3", "v3"]
     assert [router.report.findings for router in site.routers] == [{}, {}]
 
@@ -77,7 +77,7 @@ async def test_an_old_version_that_fails_too_blocks_nothing(site, config):
     await busy(site, config)
     site.versions["v1"] = broken
     assert await site.deploy("v2", broken) == "completed"
-    assert site.check.evidence.endswith("/ answered 500, and the old version answered 500")
+    assert site.check.evidence.endswith("/ answered 500, and the old version answered 500") and site.check.doubtful
 
 
 @with_site
@@ -282,3 +282,83 @@ async def test_a_node_that_is_no_router_has_no_say(site):
     forged = {trial_id(site.w.service(site.id)): TrialFindings(new=Tally(900, 900))}
     site.w.reports.add(site.w.node_ids[2], TrialReport(findings=forged))
     assert await site.settle() == "completed"
+
+
+@in_each_order
+@with_site
+async def test_a_site_that_has_never_worked_fails_each_check_until_it_answers(site, config):
+    site.versions["v1"] = broken
+    await site.create(config)
+    await site.w.until(lambda: site.check.state == "failed", 10)
+    for image in ("v2", "v3"):
+        assert await site.deploy(image, broken) == "completed"
+        assert (site.check.state, site.check.rechecks, site.serving) == ("failed", True, [image] * 2)
+    await site.change(labels=LABELS | {"other": "label"})
+    await site.w.until(lambda: site.check.state == "failed", 10)
+    await site.deploy("v4")
+    assert site.check.state == "passed"
+
+
+@pytest.mark.parametrize(
+    ("label", "old", "new", "doubtful"), [("on", 200, 400, True), ("on", 404, 404, False), ("/nope", 404, 404, True)]
+)
+@with_site
+async def test_a_refusal_passes_and_is_named_if_it_is_unexpected(site, label, old, new, doubtful):
+    site.versions["v1"] = lambda path: old
+    await busy(site, labels=LABELS | {CHECK: label})
+    assert await site.deploy("v2", lambda path: new) == "completed"
+    assert site.check.doubtful == (f"answered {new}" in site.check.evidence) == doubtful
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "result"),
+    [(200, ABANDONED, "rollback_completed"), (200, HANGS, "completed"), (ABANDONED, ABANDONED, "completed")],
+)
+@with_site
+async def test_pages_that_hang_fail_an_update_if_visitors_now_give_up(site, old, new, result):
+    site.versions["v1"] = lambda path: 200 if path == "/" else old
+    await site.create(replicas=1)
+    site.invite(2, ["/a", "/b"])
+    await asyncio.sleep(30)
+    assert await site.deploy("v2", lambda path: 200 if path == "/" else new) == result
+    assert "got no answer" in site.check.evidence
+
+
+@with_site
+async def test_a_rollback_takes_the_visitors_from_the_failed_version_when_half_of_the_tasks_are_back(site):
+    await busy(site)
+    await site.deploy("slow:5")
+    site.versions["v2"] = lambda path: 500 if path == "/b" and site.serving == ["v2", "v2"] else 200
+    await site.change("v2")
+    await site.w.until(lambda: site.w.status(site.id) == "rollback_started" and "slow:5" in site.serving)
+    await asyncio.sleep(1)
+    assert site.serving == ["slow:5"]
+
+
+@with_site
+async def test_a_pause_after_a_switch_returns_the_visitors_to_the_old_tasks(site):
+    await busy(site, AT_ONCE | {"failure_action": "pause"})
+    assert await site.deploy("v2", every_tenth()) == "paused"
+    assert site.serving == ["v1", "v1"]
+
+
+@with_site
+async def test_scaling_down_keeps_the_tasks_that_have_visitors(site):
+    await site.create(ROLLING | {"failure_action": "pause"})
+    await site.deploy("v2", broken)
+    for replicas in (3, 2):
+        await site.change(mode=ServiceMode(replicated=Replicated(replicas=replicas)))
+        await site.settle()
+    assert site.serving == ["v1", "v1"]
+
+
+@pytest.mark.parametrize("config", [ROLLING, AT_ONCE])
+@with_site
+async def test_the_new_replicas_spread_over_the_hosts(site, config):
+    await site.w.create("good", 6, template={"placement": Placement(constraints=["node.hostname!=host1"])})
+    await site.w.set_node(site.w.node_ids[0], availability="pause")
+    await site.create(config)
+    await site.w.set_node(site.w.node_ids[0], availability="active")
+    for image in ("v2", "v3", "v4", "v5"):
+        await site.deploy(image)
+        assert len({server.node_id for server in site.servers}) == 2

@@ -15,7 +15,7 @@ from swarm_agent.model import levels
 from swarm_agent.model.objects import FeatureLevel, Network, Node, Service
 from swarm_agent.model.routing.route_messages import RouterReport
 from swarm_agent.model.routing.router_state import RouterState
-from swarm_agent.model.routing.trials import Tally, TrialReport
+from swarm_agent.model.routing.trials import Silence, Tally, TrialReport
 from swarm_agent.model.specs import ContainerSpec, NetworkSpec
 from swarm_agent.router import trials
 from swarm_agent.router.plan import Server
@@ -24,6 +24,7 @@ from .orchestration_world import update_config, world
 from .virtual_time import run
 
 LABELS = {"swarm.http.host": "shop.test", "swarm.task.compose": "true"}
+HANGS, ABANDONED = -1, -2  # in place of a status: the visitor still waits, or has left
 ROLLING = {"order": "start-first"}
 AT_ONCE = {"order": "start-first", "parallelism": 0}
 STOP_FIRST = {"order": "stop-first"}
@@ -39,6 +40,7 @@ class Router:
         self.connected = True
         self.report = TrialReport()
         self.trials = trials.Trials(self, self.publish, lambda: None)
+        self._silences = defaultdict(Silence)
         self._growth, self._paths = defaultdict(Tally), defaultdict(Tally)
 
     def publish(self, report):
@@ -58,6 +60,9 @@ class Router:
             return None
         task_id = self.site.w.rng.choice(servers).task_id
         status = self.site.answer(task_id, path)
+        self._silences[task_id] += Silence(1, status in (HANGS, ABANDONED), status == ABANDONED)
+        if status in (HANGS, ABANDONED):
+            return None
         self._growth[task_id] += Tally(1, status >= 500)
         self._paths[path] += Tally(1, status >= 500)
         return self.site.images[task_id], status
@@ -65,6 +70,7 @@ class Router:
     async def read_counters(self):
         growth, self._growth = self._growth, defaultdict(Tally)
         self.trials.count({server.task_id: growth[server.task_id] for server in self.site.servers})
+        return self._silences
 
     async def read_failing_paths(self):
         return "\n".join(

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from swarm_agent.model.routing.routes import PORT, PROTOCOL
-from swarm_agent.model.routing.trials import Tally
+from swarm_agent.model.routing.trials import Silence, Tally
 
 from .plan import Server
 
 IN_A_ROW = 5  # failures that condemn a task that has worked
 MEMORY = 600.0  # seconds after the last failure until a task counts as working again
 
-_COLUMNS = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "eresp", "econ")
+_COLUMNS = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "eresp", "econ", "stot", "scur")
 
 
 class _Answers(NamedTuple):
@@ -35,10 +35,11 @@ class _Streak:
 
 
 class Failures:
-    """Servers are known by name, so the routes of a listener count together."""
+    """Servers are known by name, so the routes of a listener count together. `silences` are by task id."""
 
     def __init__(self) -> None:
         self._totals: dict[tuple[str, str, str], _Answers] = {}
+        self.silences: dict[str, Silence] = {}
         self._streaks: dict[str, _Streak] = {}
 
     def add(self, pid: str, servers: str, now: float) -> dict[str, Tally]:
@@ -46,8 +47,13 @@ class Failures:
         head, *lines = servers.splitlines() or [""]
         columns = [head.split(",").index(name) for name in _COLUMNS] if lines else []
         totals, growth = {}, dict[str, _Answers]()
+        self.silences = {}
         for row in (line.split(",", max(columns) + 1) for line in lines):
-            counts, key = [int(row[index] or 0) for index in columns], (pid, row[0], row[1])
+            *counts, sent, still_open = (int(row[index] or 0) for index in columns)
+            key, task_id = (pid, row[0], row[1]), row[1].partition(".")[0]
+            unanswered = max(sent - sum(counts), 0)
+            silence = Silence(sent, unanswered, abandoned=max(unanswered - still_open, 0))
+            self.silences[task_id] = self.silences.get(task_id, Silence()) + silence
             totals[key] = _Answers(sum(counts[:3]), *counts[3:])
             parts = zip(growth.get(row[1], _Answers()), totals[key], self._totals.get(key, _Answers()), strict=True)
             growth[row[1]] = _Answers(*(so_far + max(0, total - before) for so_far, total, before in parts))

@@ -25,7 +25,7 @@ from swarm_agent.dataplane.consumers import Consumers, Subscription
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingState, RouterReport, RouteTable
-from swarm_agent.model.routing.trials import TrialOrders, TrialReport
+from swarm_agent.model.routing.trials import Silence, TrialOrders, TrialReport
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.paths.rows import RouterHealth
@@ -148,10 +148,11 @@ class Router:
         async with self._busy:
             return await self._proxy.statistics()
 
-    async def read_counters(self) -> None:
-        """Read how each task has answered since the last call. Raises OSError if HAProxy does not answer."""
+    async def read_counters(self) -> dict[str, Silence]:
+        """Count the tasks' answers, and return their unanswered requests. Raises OSError if HAProxy does not answer."""
         async with self._busy:
             self.trials.count(await self._proxy.read_failures())
+            return self._proxy.failures.silences
 
     async def read_failing_paths(self) -> str:
         """Return the counters of the paths that have had failures. Raises OSError if HAProxy does not answer."""

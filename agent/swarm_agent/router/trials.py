@@ -20,6 +20,7 @@ from swarm_agent.model.routing.trials import (
     NO_ANSWER,
     PROBE_TIMEOUT,
     ProbeReply,
+    Silence,
     Tally,
     TaskProbe,
     TrialFindings,
@@ -41,8 +42,8 @@ USER_AGENT = "swarm-answer-check"
 class ProxyCounters(Protocol):
     """The part of the router that trials use. Both methods raise OSError."""
 
-    async def read_counters(self) -> None:
-        """Pass the requests since the last reading to `Trials.count`."""
+    async def read_counters(self) -> Mapping[str, Silence]:
+        """Pass the requests since the last reading to `Trials.count`, and return those without an answer, by task."""
 
     async def read_failing_paths(self) -> str:
         """Return HAProxy's table of the paths that have had failures."""
@@ -72,6 +73,10 @@ async def request_status(server: Server, probe: TaskProbe) -> int:
     return status
 
 
+def _sum_silences(silences: Mapping[str, Silence], task_ids: Sequence[str]) -> Silence:
+    return sum((silences[task_id] for task_id in task_ids if task_id in silences), Silence())
+
+
 def _now() -> float:
     return asyncio.get_running_loop().time()
 
@@ -91,6 +96,7 @@ class _TrialRun:
         self._old_replies: dict[int, ProbeReply] = {}
         self._surveyed: set[int] = set()
         self._traffic = TrialFindings()
+        self._old_silence = Silence()
         self._turns = itertools.count()
         self._room = asyncio.Semaphore(AT_ONCE)
 
@@ -173,8 +179,9 @@ class _TrialRun:
             await asyncio.sleep(PERIOD)
 
     async def _count_once(self) -> None:
-        await self._counters.read_counters()
+        silences = await self._counters.read_counters()
         if self.counts is None:
+            self._old_silence = _sum_silences(silences, self.trial.old)
             self.counts = TrialCounts(self._past.sum_up(self.trial.old), await self._read_paths())
         has_more_failures = self.counts.new.failed > self._traffic.new.failed
         traffic = self.counts.summarize(await self._read_paths() if has_more_failures else {}, _now())
@@ -182,7 +189,8 @@ class _TrialRun:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(2 * PERIOD):  # the leader must know whether the old version fails too
                     await self._probe_old(0)
-        self._traffic = traffic
+        new_silence = _sum_silences(silences, self.trial.new)
+        self._traffic = replace(traffic, new_silence=new_silence, old_silence=self._old_silence)
         self._changed()
 
     async def _read_paths(self) -> dict[str, Tally]:

@@ -143,6 +143,7 @@ def with_new_spec(service: Service, spec: ServiceSpec, now: str) -> Service:
     the target of a rollback, and its check begins again."""
     check, state = service.answer_check, update_state(service)
     is_unproven = check is not None and check.state is not CheckState.PASSED and not state.startswith("rollback")
+    never_worked = check is not None and (check.rechecks or check.never_worked)
     previous, previous_version, status = service.spec, service.spec_version, None
     if is_unproven and state in (UpdatePhase.UPDATING, UpdatePhase.PAUSED) and service.previous_spec is not None:
         previous, previous_version = service.previous_spec, service.previous_spec_version or Version()
@@ -154,7 +155,7 @@ def with_new_spec(service: Service, spec: ServiceSpec, now: str) -> Service:
         previous_spec=volume_rules.for_rollback(previous, spec),
         previous_spec_version=previous_version,
         update_status=status,
-        answer_check=begin_check(spec, now) if is_unproven else None,
+        answer_check=begin_check(spec, now, never_worked=never_worked) if is_unproven else None,
     )
 
 

@@ -65,8 +65,8 @@ def _scale(plan: ServicePlan, wanted: int) -> None:
 
 
 def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
-    """The slots to remove, in order: first those with several tasks or an unassigned task, then those on the busiest
-    nodes. On each node, running tasks and low slot numbers stay longest."""
+    """The slots to remove, in order: first those without visitors, then those with several tasks or an unassigned task,
+    then those on the busiest nodes. On each node, running tasks and low slot numbers stay longest."""
     order = sorted(slots, key=lambda key: (not any(is_running(task) for task in slots[key]), key))
     per_node: Counter[str] = Counter()
     rank: dict[SlotKey, float] = {}
@@ -74,7 +74,7 @@ def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
         node_id = slots[key][0].node_id if len(slots[key]) == 1 else ""
         per_node[node_id] += 1
         rank[key] = per_node[node_id] if node_id else float("inf")
-    order.sort(key=rank.__getitem__)
+    order.sort(key=lambda key: (all(task.standby for task in slots[key]), rank[key]))
     return order[len(order) - count :][::-1]
 
 

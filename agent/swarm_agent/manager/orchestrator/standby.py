@@ -39,11 +39,11 @@ def set_standby(plan: ServicePlan, tasks: Iterable[Task], standby: bool) -> None
         plan.change(task, standby=standby)
 
 
-def hand_over(plan: ServicePlan, new: Collection[Task], old: Iterable[Task]) -> None:
-    """Give the `new` tasks visitors, and take them from the `old` tasks that these replace."""
-    served = {slot_of(task, plan.mode) for task in new if is_running(task)}
-    set_standby(plan, new, False)
-    set_standby(plan, (task for task in old if slot_of(task, plan.mode) in served), True)
+def hand_over(plan: ServicePlan, chosen: Collection[Task], others: Iterable[Task]) -> None:
+    """Give visitors to the `chosen` tasks, and take them from the `others` in the same slots."""
+    served = {slot_of(task, plan.mode) for task in chosen if is_running(task)}
+    set_standby(plan, chosen, False)
+    set_standby(plan, (task for task in others if slot_of(task, plan.mode) in served), True)
 
 
 def can_switch(plan: ServicePlan, passed: Iterable[Task], old: Iterable[Task]) -> bool:
@@ -54,20 +54,31 @@ def can_switch(plan: ServicePlan, passed: Iterable[Task], old: Iterable[Task]) -
 
 
 def release_standby(plan: ServicePlan) -> None:
-    """Outside a trial, give the visitors to the tasks that have the service's spec. A paused update changes nothing,
-    unless a slot would stay unserved; a version that has failed serves only if no other task does."""
-    if not any(task.standby and is_live(task) for task in plan.tasks.values()):
+    """Outside a trial, give the visitors to the tasks that have the service's spec. A version that has failed its trial
+    loses all visitors as soon as the rollback has as many tasks; fewer might not bear the load."""
+    check, state = plan.service.answer_check, update_state(plan.service)
+    has_failed = check is not None and check.state is CheckState.FAILED
+    is_retreating = has_failed and state == UpdatePhase.ROLLBACK_STARTED
+    if not is_retreating and not any(task.standby and is_live(task) for task in plan.tasks.values()):
         return
     new, old = split_versions(plan)
-    if update_state(plan.service) != UpdatePhase.PAUSED:
+    if state == UpdatePhase.PAUSED and has_failed and any(map(is_running, old)):
+        hand_over(plan, old, new)
+    elif state == UpdatePhase.PAUSED:
+        _fill_unserved_slots(plan, [*old, *new])
+    else:
         hand_over(plan, new, old)
-        return
-    check = plan.service.answer_check
-    has_failed = check is not None and check.state is CheckState.FAILED
-    served = {slot_of(task, plan.mode) for task in (*old, *new) if is_running(task) and not task.standby}
-    if has_failed and served:
-        return
-    for task in filter(is_running, (*old, *new)):
+        new, old = split_versions(plan)
+        if state == UpdatePhase.ROLLBACK_PAUSED and not any(map(is_running, new)):
+            _fill_unserved_slots(plan, old)
+        elif is_retreating and sum(map(is_running, new)) >= sum(not task.standby for task in old):
+            set_standby(plan, old, True)
+
+
+def _fill_unserved_slots(plan: ServicePlan, tasks: list[Task]) -> None:
+    """Give visitors to the first running task of each slot that has no task with visitors."""
+    served = {slot_of(task, plan.mode) for task in tasks if is_running(task) and not task.standby}
+    for task in filter(is_running, tasks):
         if slot_of(task, plan.mode) not in served:
             served.add(slot_of(task, plan.mode))
             set_standby(plan, [task], False)

@@ -10,7 +10,7 @@ continues a trial. A change of the spec ends it (control/services.py). No wait f
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
@@ -104,7 +104,7 @@ class TrialStep:
         return not is_known and not self._has_waited(parse_rfc3339(self._check.started_at))
 
     def conclude(self, watched_until: int) -> bool:
-        """Let the trial pass, now that the update's monitor period is over. Returns False if it needs more time.
+        """End the trial, now that the update's monitor period is over. Returns False if it needs more time.
         `watched_until` is 0 if the update has replaced no task."""
         plan = self._plan
         if not is_in_trial(plan.service) or self._check.rechecks:
@@ -118,9 +118,14 @@ class TrialStep:
         if None in self._by_router and not self._has_waited(began):
             return False
         if traffic.verdict is Verdict.DOUBTFUL and not plan.is_due(watched_until + LONGER_WATCH):
-            self._note(evidence="some requests have failed; watching longer")
+            self._note(evidence="some requests have failed or hang; watching longer")
             return False
-        self._note(state=CheckState.PASSED, evidence=self._describe_success(traffic, running))
+        probes = verdicts.pick_worst(map(self._judge_task, running))
+        if self._check.never_worked and probes.verdict >= Verdict.NO_WORSE:
+            self._note(state=CheckState.FAILED, evidence=probes.evidence, rechecks=True)
+        else:
+            doubtful = max(traffic.verdict, probes.verdict) > Verdict.GOOD
+            self._note(state=CheckState.PASSED, evidence=self._describe_success(traffic, probes), doubtful=doubtful)
         return True
 
     # --- decisions ---------------------------------------------------------------------------------------------------
@@ -169,9 +174,9 @@ class TrialStep:
         if not (running := list(filter(is_running, new))):
             return
         verdict, evidence = verdicts.pick_worst(map(self._judge_task, running))
-        if verdict is Verdict.GOOD or (verdict is Verdict.NO_WORSE and not self._check.rechecks):
-            self._note(state=CheckState.PASSED, evidence=evidence, rechecks=False)
-        elif verdict >= Verdict.BROKEN:
+        if verdict <= Verdict.ODD:
+            self._note(state=CheckState.PASSED, evidence=evidence, rechecks=False, doubtful=verdict is Verdict.ODD)
+        elif verdict is Verdict.NO_WORSE or verdict >= Verdict.BROKEN:
             self._note(state=CheckState.FAILED, evidence=evidence, rechecks=True)
         elif verdict is Verdict.DOUBTFUL and not self._check.rechecks:
             self._note(evidence=evidence)
@@ -181,15 +186,14 @@ class TrialStep:
         start_seconds = (start_within(service.spec.labels) or START_WITHIN_COMPOSE) / SECOND
         judgement = verdicts.judge_task(self._findings, list_probes(service), task.id, start_seconds)
         asked_at = max(changed_ns(task), parse_rfc3339(self._check.started_at))
-        if judgement.verdict is Verdict.UNKNOWN and self._has_waited(asked_at):
-            return Judgement(Verdict.NO_WORSE, judgement.evidence)
+        if judgement.verdict is Verdict.UNKNOWN and not self._check.rechecks and self._has_waited(asked_at):
+            return Judgement(Verdict.ODD, judgement.evidence)
         return judgement
 
     def _has_waited(self, asked_at: int) -> bool:
         return self._plan.is_due(max(asked_at, self._since) + ROUTER_WAIT)
 
-    def _describe_success(self, traffic: Judgement, running: Iterable[Task]) -> str:
-        probes = verdicts.pick_worst(map(self._judge_task, running))
+    def _describe_success(self, traffic: Judgement, probes: Judgement) -> str:
         if not checks_answers(self._plan.service.spec.labels):
             parts = ["the answers were not checked"]
         elif not any(self._by_router):

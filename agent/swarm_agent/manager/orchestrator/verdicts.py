@@ -10,7 +10,7 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from swarm_agent.model.routing.trials import IN_A_ROW, NO_ANSWER, ProbeReply, Tally, TaskProbe, TrialFindings
+from swarm_agent.model.routing.trials import IN_A_ROW, NO_ANSWER, ProbeReply, Silence, Tally, TaskProbe, TrialFindings
 from swarm_client.rules.words import counted
 
 PATIENCE = 5
@@ -21,6 +21,7 @@ STARTING = (NO_ANSWER, 502, 503, 504)
 MIN_FAILED = 5
 MIN_SHARE = 0.03
 MIN_FACTOR = 3  # of the new version's share of failures over the old version's
+MIN_SILENT_SHARE = 0.5  # of requests without an answer; long polls and impatient visitors cause some
 MAX_CHANCE = 0.001
 ASSUMED = Tally(requests=300)
 """The past of an old version that had fewer requests, and failed none of them."""
@@ -30,6 +31,7 @@ class Verdict(enum.IntEnum):
     """From the best to the worst."""
 
     GOOD = enum.auto()
+    ODD = enum.auto()  # it passes, but the user should look at the evidence
     NO_WORSE = enum.auto()  # the old version fails too
     UNKNOWN = enum.auto()  # no router has a result
     DOUBTFUL = enum.auto()  # it fails, but not yet for long or often enough
@@ -56,6 +58,8 @@ def merge_findings(reports: Sequence[TrialFindings]) -> TrialFindings:
         before=sum((report.before for report in reports), Tally()),
         excused=sum(report.excused for report in reports),
         burst=sum((report.burst for report in reports), Tally()),
+        new_silence=sum((report.new_silence for report in reports), Silence()),
+        old_silence=sum((report.old_silence for report in reports), Silence()),
     )
 
 
@@ -91,9 +95,12 @@ def _judge_reply(probe: TaskProbe, new: ProbeReply | None, old: ProbeReply | Non
     seen = f"{probe.path} {_describe_reply(new)}"
     if new.status == NO_ANSWER:
         seen += f" on port {new.port}"
-    if not new.failures:
-        return Judgement(Verdict.GOOD, seen)
     compared = f"{seen}, and the old version {_describe_reply(old)}" if old is not None else seen
+    if not new.failures:
+        is_unexpected = probe.named or new.status == 400 or (old is not None and NO_ANSWER < old.status < 400)
+        return (
+            Judgement(Verdict.ODD, compared) if new.status >= 400 and is_unexpected else Judgement(Verdict.GOOD, seen)
+        )
     # A task that does not answer at all is worse than one with a broken page.
     if old is not None and old.failures >= IN_A_ROW and (new.status != NO_ANSWER or old.status == NO_ANSWER):
         return Judgement(Verdict.NO_WORSE, compared)
@@ -107,13 +114,31 @@ def _describe_reply(reply: ProbeReply) -> str:
 
 
 def judge_traffic(findings: TrialFindings) -> Judgement:
-    """Compare the shares of failed requests of the new and the old version."""
+    """Compare the shares of failed and of unanswered requests of the new and the old version."""
+    failures, silence = _judge_failures(findings), findings.new_silence
+    if not silence.unanswered or silence.unanswered < MIN_SILENT_SHARE * silence.sent:
+        return failures
+    evidence = f"{counted(silence.sent, 'request')}, {silence.unanswered} got no answer"
+    return pick_worst([Judgement(_judge_silence(silence, findings.old_silence), evidence), failures])
+
+
+def _judge_silence(new: Silence, old: Silence) -> Verdict:
+    """Only a request that its client has abandoned has failed. One that still waits may be a long poll."""
+    usual, abandoned = Tally(old.sent, old.unanswered), Tally(new.sent, new.abandoned)
+    if not _exceeds(Tally(new.sent, new.unanswered), usual):
+        return Verdict.GOOD
+    is_common = abandoned.failed >= MIN_FAILED and abandoned.share >= MIN_SILENT_SHARE and _exceeds(abandoned, usual)
+    return Verdict.WORSE if is_common and _bound_chance(abandoned, usual) < MAX_CHANCE else Verdict.DOUBTFUL
+
+
+def _judge_failures(findings: TrialFindings) -> Judgement:
     excused = min(findings.excused, findings.new.failed)
     new = findings.new - Tally(excused, excused)
     old = findings.before + findings.old
     evidence = _describe_traffic(findings.new, excused, old)
     if not _exceeds(new, old):
-        return Judgement(Verdict.GOOD, evidence)
+        is_odd = findings.new.failed >= MIN_FAILED and _exceeds(findings.new, old)
+        return Judgement(Verdict.ODD if is_odd else Verdict.GOOD, evidence)
     has_begun_to_fail = findings.old.failed >= IN_A_ROW and new.share < MIN_FACTOR * findings.old.share
     if has_begun_to_fail or _only_old_fails_probe(findings):
         return Judgement(Verdict.NO_WORSE, f"{evidence}; the old version now fails too")

@@ -37,6 +37,7 @@ class TaskProbe(Object, frozen=True):
     host: str
     path: str
     prefix: str = ""
+    named: bool = False  # the user has chosen the path
 
 
 class TrialOrder(Object, frozen=True):
@@ -77,6 +78,17 @@ class Tally(Object, frozen=True):
         return self.failed / self.requests if self.requests else 0.0
 
 
+class Silence(Object, frozen=True):
+    """The requests that tasks were `sent`. Some are `unanswered`, and the clients of some of those have left."""
+
+    sent: Count = 0
+    unanswered: Count = 0
+    abandoned: Count = 0
+
+    def __add__(self, other: Silence) -> Silence:
+        return Silence(self.sent + other.sent, self.unanswered + other.unanswered, self.abandoned + other.abandoned)
+
+
 class TrialFindings(Object, frozen=True):
     """What routers have seen in one trial."""
 
@@ -87,6 +99,8 @@ class TrialFindings(Object, frozen=True):
     before: Tally = Tally()  # the old tasks' recent past
     excused: Count = 0  # failures of `new` on paths that are not known to have worked
     burst: Tally = Tally()  # the worst few seconds of `new`, without the excused failures
+    new_silence: Silence = Silence()
+    old_silence: Silence = Silence()  # at the trial's start
 
 
 class TrialOrders(SessionMessage, frozen=True, tag="trials"):
@@ -138,13 +152,13 @@ def asks_to_switch_at_once(spec: ServiceSpec) -> bool:
     return config is not None and not config.parallelism and config.order == "start-first"
 
 
-def begin_check(spec: ServiceSpec, now: str) -> AnswerCheck | None:
+def begin_check(spec: ServiceSpec, now: str, *, never_worked: bool = False) -> AnswerCheck | None:
     """Return the first state of a trial of this spec; None if the spec asks for no trial."""
     wanted, at_once = routing(spec.labels), asks_to_switch_at_once(spec)
     if wanted is None or not wanted.listeners:
         return None
     is_asked_for = checks_answers(spec.labels) or (at_once and follows_compose(spec.labels))
-    return AnswerCheck(started_at=now, at_once=at_once) if is_asked_for else None
+    return AnswerCheck(started_at=now, at_once=at_once, never_worked=never_worked) if is_asked_for else None
 
 
 def trial_id(service: Service) -> str:
@@ -171,5 +185,7 @@ def list_probes(service: Service) -> tuple[TaskProbe, ...]:
     for route, path in paths:
         listener = TaskListener(service.id, service.spec.name, route.listener, route.port, route.protocol)
         host = min(route.hosts, key=lambda name: name.startswith("*")).replace("*", "www")
-        probes.setdefault((route.listener, path), TaskProbe(listener, host, path, route.stripped_prefix))
+        probes.setdefault(
+            (route.listener, path), TaskProbe(listener, host, path, route.stripped_prefix, choice != "on")
+        )
     return tuple(probes.values())

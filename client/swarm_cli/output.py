@@ -132,7 +132,7 @@ class Output:
         for name, status in statuses.items():
             text = re.sub(r"[0-9.]+ [kMG]?B", "", status.text)  # a download's progress is no news
             last_state, last_text, last_time = self._last.get(name, ("", "", 0.0))
-            is_milestone = status.state in _MILESTONES and status.state != last_state
+            is_milestone = status.state != last_state and (status.state in _MILESTONES or last_state == progress.LIVE)
             if is_milestone or (text != last_text and seconds - last_time >= QUIET_SECONDS):
                 self._last[name] = status.state, text, seconds
                 self._print(self._out, f"{seconds:6.1f}s  {name:{width}}  {status.state:7}  {status.text}")

@@ -58,6 +58,7 @@ class Changing:
         rollout = self._rollout = Rollout(self._access.client, self.state, plan, self._applier(logins), self._options)
         self.outcome.statuses = rollout.statuses
         rollout.run(self._output.progress, self._output.line)
+        self._output.warn(rollout.list_doubts())
         self.outcome.addresses = rollout.addresses
 
     def confirm_services(self) -> None:

@@ -79,9 +79,9 @@ def stage(monkeypatch):
     return stage
 
 
-def crash_late(age):
-    """Each task dies after 5 s, and the next one starts 5 s later."""
-    runs, phase = divmod(int(age) + 5, 10)
+def crash_late(age, life=5):
+    """Each task dies after `life` seconds, and the next one starts 5 s later."""
+    runs, phase = divmod(int(age) + 5, life + 5)
     ended = [make_task(f"t{number}", "failed", "shutdown") for number in range(runs)]
     state = "running" if phase >= 5 else "ready"
     return make_scene(*ended, make_task(f"t{runs}", state, state))
@@ -146,3 +146,31 @@ def test_a_rollback_for_bad_answers_reports_the_evidence_the_new_log_and_the_sch
         )
     for text in ("rolled back; / answered 500", "the log of new", "old version of web now runs on the new schema"):
         assert text in str(failure.value)
+
+
+def start_slowly(age):
+    return run_well(age) if age > 20 else make_scene()
+
+
+def test_the_replacement_of_a_task_that_crashed_after_its_watch_must_outlive_it(stage):
+    with pytest.raises(ClientError, match="its task failed 3 times"):
+        stage.deploy(worker=lambda age: crash_late(age, life=14), web=start_slowly)
+
+
+def test_one_late_crash_and_a_doubtful_check_are_warnings(stage):
+    rollout = stage.deploy(
+        worker=lambda age: crash_late(min(age, 20), life=14),
+        web=lambda age: start_slowly(age) | {"AnswerCheck": GOOD | {"Doubtful": True}},
+        other=run_well,
+    )
+    assert rollout.list_doubts() == [
+        "check that service s_worker works: a task failed after 14 s",
+        f"check that service s_web works: {GOOD['Evidence']}",
+    ]
+
+
+def test_a_timeout_during_the_probes_quotes_the_new_task_and_says_that_the_update_goes_on(stage):
+    tasks = make_task("old", "shutdown", "shutdown", OLD), make_task("new") | {"Standby": True}
+    waiting = make_scene(*tasks, update="updating", check={"State": "checking", "Evidence": "/ answered 503"})
+    with pytest.raises(ClientError, match=r"(?s)1 without visitors.*the log of new.*the update goes on"):
+        stage.deploy(web=lambda _age: waiting)

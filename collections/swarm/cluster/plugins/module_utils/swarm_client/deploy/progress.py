@@ -21,6 +21,7 @@ but its update can still be rolled back, so its dependents wait."""
 LONG_MONITOR = 10 * SECOND
 """The default monitor period without a health check. Such a task counts as running while its program still loads."""
 HOLD = 2.0  # seconds in which the leader creates the tasks of a global service
+LONGEST_HOLD = 60  # seconds for which the replacement of a crashed task must outlive it
 SETTLED = timedelta(minutes=1)  # after this time without a change, a service's failed tasks are history
 GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
 ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
@@ -139,6 +140,8 @@ class Watch:
     settled: frozenset[str] = frozenset()
     proven: frozenset[str] | None = None
     earlier_check: Json | None = None
+    longest_life: float = 0.0  # the most seconds for which a task was seen running before it failed
+    _running_since: dict[str, float] = field(default_factory=dict)
     _ended: dict[str, Any] = field(default_factory=dict)
     _stability: rollout.Stability = field(default_factory=rollout.Stability)
 
@@ -146,7 +149,15 @@ class Watch:
         """Return the status. `tasks` are those with the service's newest spec."""
         if CRON_LABEL in labels_of(service):
             return Status(READY, "scheduled")
+        self._measure_lives(tasks, now)
         return self._add_check(self._judge_tasks(service, tasks, nodes, now), service)
+
+    def _measure_lives(self, tasks: list[Json], now: float) -> None:
+        for task in tasks:
+            if task["Status"]["State"] == "running":
+                self._running_since.setdefault(task["ID"], now)
+            elif task["Status"]["State"] == "failed":
+                self.longest_life = max(self.longest_life, now - self._running_since.pop(task["ID"], now))
 
     def _add_check(self, status: Status, service: Json) -> Status:
         """Combine the state of the tasks with the cluster's check of their answers."""
@@ -204,8 +215,9 @@ class Watch:
             return FAILED, "it exited with code 0, so nothing answers on its ports"
         if problem := self._keeps_ending(tasks):
             return FAILED, problem
-        if update == "updating" and any(task.get("Standby") for task in tasks if task["ID"] in verdict.marker):
-            return WORKING, f"{verdict.running}/{verdict.desired} started, but not all get visitors yet"
+        standby = [task for task in tasks if task.get("Standby") and task["ID"] in verdict.marker]
+        if update == "updating" and standby:
+            return WORKING, f"{verdict.running}/{verdict.desired} started, {len(standby)} without visitors"
         # It takes two polls: after a rollback between the requests of one, the old tasks pass for the newest.
         if update == "updating" and 0 < verdict.running == verdict.desired and lasted:
             healthy = f"serves, {verdict.running}/{verdict.desired} healthy"
@@ -228,7 +240,7 @@ class Watch:
         if not verdict.running:
             return HOLD if self.changed else 0.0
         if has_exited(tasks) and any(task["ID"] not in self.settled for task in tasks):
-            return max(read_watch_seconds(service), HOLD)
+            return max(read_watch_seconds(service), HOLD, min(round(1.5 * self.longest_life), LONGEST_HOLD))
         is_new = self.changed if self.proven is None else not self.proven.issuperset(verdict.marker)
         return read_watch_seconds(service) if is_new else 0.0
 

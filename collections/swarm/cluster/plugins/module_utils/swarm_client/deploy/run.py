@@ -233,6 +233,7 @@ class Deployment:
         self.outcome.statuses = rollout.statuses
         try:
             rollout.run(frontend.progress, tell)
+            self.outcome.warnings += rollout.list_doubts()
         except ClientError as error:
             if folders := folder_reading.after_failure(self._client, self._desired, state):
                 raise ClientError("\n".join([str(error), *folders])) from None

@@ -36,9 +36,13 @@ class Applier:
         self._lock, self._options, self._done, self._backups = lock, options, done, backups
         self._ids: dict[tuple[str, str], str] = {}  # of new secrets and configs, by kind and name
 
+    def has_applied(self, change: Change) -> bool:
+        """Return whether this change has been carried out."""
+        return any(change is other for other in self._done)
+
     def apply(self, change: Change) -> None:
         """Carry out a change, unless that has happened."""
-        if any(change is other for other in self._done):
+        if self.has_applied(change):
             return
         self._lock.confirm()
         match change:

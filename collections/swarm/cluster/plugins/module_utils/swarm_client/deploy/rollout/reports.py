@@ -71,7 +71,8 @@ def failure_of(client: Client, service: Json, earlier: frozenset[str], checked: 
     status = task["Status"]
     hosts = {node["ID"]: read(node, "Description.Hostname") for node in client.get("/nodes")}
     where = f" on {hosts[task['NodeID']]}" if task.get("NodeID") in hosts else ""
-    lines = [f"task {task['ID'][:12]}{where}: {status['State']}: {status.get('Err') or status.get('Message')}"]
+    fact = f"{status['State']}: {status.get('Err') or status.get('Message')}"
+    lines = [f"task {task['ID'][:12]}{where}: {'it answered badly' if suspects and not status.get('Err') else fact}"]
     if not (container := read(status, "ContainerStatus.ContainerID")):
         return lines
     lines += _probe(client, container)

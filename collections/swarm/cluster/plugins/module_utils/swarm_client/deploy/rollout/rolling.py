@@ -88,6 +88,17 @@ class Rollout:
             if any(status.state != READY for status in self.statuses.values()):
                 self._roll(show)
 
+    def list_doubts(self) -> list[str]:
+        """Return a warning for each sign of this run that a ready service may not work."""
+        doubts = []
+        for short, service in self.services.items():
+            evidence, life = self.statuses[short].evidence, self._watches[short].longest_life
+            if evidence and read(service, "AnswerCheck.Doubtful"):
+                doubts.append((short, evidence))
+            if life > progress.read_watch_seconds(service) and not progress.runs_once(service):
+                doubts.append((short, f"a task failed after {life:.0f} s"))
+        return [f"check that service {self._state.full(short)} works: {text}" for short, text in doubts]
+
     def _roll(self, show: Show) -> None:
         deadline = Deadline(self._options.timeout, time.monotonic())
         try:
@@ -208,7 +219,8 @@ class Rollout:
     def _failure(self, short: str, cause: str) -> ClientError:
         status, service = self.statuses[short], self.services.get(short)
         is_refuted = status.evidence and read(service, "AnswerCheck.State") == "failed"
-        checked = self._templates[short] if is_refuted else None
+        is_doubted = read(service, "AnswerCheck.Evidence") and read(service, "AnswerCheck.State") == "checking"
+        checked = self._templates[short] if is_refuted or is_doubted else None
         quoted = failure_of(self._client, service, self._earlier, checked) if service else []
         lines = [f"service {self._state.full(short)}: {cause}{status.text}"]
         return ClientError("\n".join([*lines, *(masked(line, self._plan.confidential) for line in quoted)]))
@@ -241,12 +253,17 @@ class Rollout:
             elif progress.is_rolled_back(self.services.get(short, {})):
                 title = "rolled back to the old version"
                 old.append(short)
+            elif read(self.services.get(short), "UpdateStatus.State") == "updating":
+                title = "not ready, but the update goes on unless you roll it back"
             else:
                 works = status.state in (UP, READY) and not status.answers_badly
                 title = "new version" if works else "new version, but not ready"
             groups.setdefault(title, []).append(change.name)
         lines = [f"{title}: {', '.join(names)}" for title, names in groups.items()]
         lines += [describe_withdrawal(self._due[short], withdrawal) for short, withdrawal in withdrawals.items()]
+        replaced = [it for it in self._plan.changes if isinstance(it, Remove) and self._applier.has_applied(it)]
+        if names := ", ".join(it.name for it in replaced if it.kind == "service"):
+            lines.append(f"removed already, until you roll the stack back: {names}")
         if old and (jobs := self._list_migrations()):
             lines.append(describe_new_schema(jobs, old))
         return lines

@@ -167,7 +167,7 @@ async def test_a_default_that_stays_or_is_new_gets_no_warning(shop):
         keys = {"DEBUG": debug, "CACHE": "${CACHE:-true}", f"NEW{version}": "${N:-1}", "OLD": "${OLD:-fallback}"}
         write(shop, web={"environment": keys, "command": f"serve ${{N:-1}} --version {version}"})
         (shop.folder / ".env").write_text(stored)
-        warned.append(re.findall(r"(\w+) is empty or not set", await shop("deploy")))
+        warned.append(re.findall(r"(\w+) is empty or not set", await shop("deploy --allow-empty")))
     assert warned == [[], ["OLD"]]
     assert env(shop) == {"DEBUG": "true", "CACHE": "true", "NEW2": "1", "OLD": "fallback"}
 
@@ -395,4 +395,5 @@ async def test_a_variable_is_not_blamed_for_the_change_of_its_neighbour(shop):
     write(shop, {}, web={"command": "sh -c 'sleep ${WAIT:-0}; exit ${CODE:-0}'"})
     for values, blamed in (("", []), ("WAIT=25", []), ("", ["WAIT"]), ("CODE=3", []), ("", ["CODE"])):
         (shop.folder / ".env").write_text(values)
-        assert re.findall(r"(\w+) is empty or not set, so its default", await shop("deploy")) == blamed, values
+        told = await shop("deploy --allow-empty")
+        assert re.findall(r"(\w+) is empty or not set, so its default", told) == blamed, values

@@ -71,6 +71,7 @@ class EnvFiles:
         """The variables of a service's files, and a message for each file that may lack some. Raises ComposeError."""
         found: dict[str, str] = {}
         blanks = []
+        notes: dict[str, str] = {}  # by variable, about the last file that gives it
         origins = self.origins[name] = EnvOrigins()
         for entry in service["env_file"]:
             if not entry["path"]:
@@ -90,9 +91,11 @@ class EnvFiles:
                 references = _find_references(data or b"", file)
             taken = self._take_stored(name, entry, own, members)
             found.update(own | taken)
+            notes |= {key: self._describe_difference(key, entry, own, taken) for key in own | taken}
             origins.files.append(self._name(entry))
             for key in (it for it in own | taken if not service["environment"].has(it)):
                 origins.entries[key] = EnvEntry(self._name(entry), key in taken, references.get(key, ()))
+        self.notes += filter(None, notes.values())
         return found, blanks
 
     def _content(self, entry: Node, members: list[str]) -> bytes | None:
@@ -114,11 +117,14 @@ class EnvFiles:
         self.handed.update(taken)
         if added := sorted(taken.keys() - own.keys()):
             self.notes.append(f"For {file}, service {service} gets these stored variables: {', '.join(added)}.")
-        differing = [name for name in known if own[name] != request.stored[name].value] if file != DOT_ENV else []
-        for name in differing:
-            verdict = f"the value in {file} is not used" if name in taken else f"{file} counts for its services"
-            self.notes.append(f"{name} differs in {file} and the cluster; {verdict}.")
         return taken
+
+    def _describe_difference(self, name: str, entry: Node, own: dict[str, str], taken: dict[str, str]) -> str:
+        file, stored = self._name(entry), self._request.stored.get(name)
+        if file == DOT_ENV or stored is None or own.get(name, stored.value) == stored.value:
+            return ""
+        verdict = f"the value in {file} is not used" if name in taken else f"{file} counts for its services"
+        return f"{name} differs in {file} and the cluster; {verdict}."
 
     def choose_value(self, name: str, file: str) -> str:
         """Return the value of a stored variable in an env file.

@@ -124,6 +124,7 @@ class Findings:
     errors: list[str] = field(default_factory=list)
     services: set[str] = field(default_factory=set)
     blanks: list[Blank] = field(default_factory=list, repr=False)
+    chosen_paths: list[Node] = field(default_factory=list, repr=False)  # the paths that have variables
     lacks_variable: bool = False  # a warning or an error is about a variable that is not set
     _facts: dict[tuple[str, str], _Fact] = field(default_factory=dict)
 

@@ -159,6 +159,8 @@ class Checker:
             raise ValueError(f"expected a single value, not {_kind(node)}{hint}")
         value = shape.convert(node)
         is_local = shape.is_path and value and not (shape.may_be_url and is_url(value))
+        if is_local and node.variables:
+            self.findings.chosen_paths.append(node.holding(self.absolute(value)))
         return self.absolute(value) if is_local else value
 
     def _items(self, node: Node, shape: Items) -> list[Node]:

@@ -13,13 +13,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ..deploy.desired import OWN_HEADER, STAND_IN_HEADER
+from ..resources.inputs import is_env_name
 from .env_files import EnvFiles
 from .nodes import ComposeError, Node
 from .request import DOT_ENV, Request
 from .variables import entries_of, raw_env_file
 from .yaml_text import decode
 
-_ENV_NAME = re.compile(r"\.env([._-].*)?|.*\.env")
 _PLAIN = re.compile(r"[\w@%+=:,./-]*", re.ASCII)
 _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\n": "\\n", "\r": "\\r"})
 
@@ -30,11 +30,6 @@ class StandIn:
 
     content: bytes = field(repr=False)
     own: list[str]  # the variables that this machine's version gives
-
-
-def is_env_name(path: str) -> bool:
-    """Whether a file has a name such as .env, .env.production or app.env."""
-    return bool(_ENV_NAME.fullmatch(os.path.basename(path)))
 
 
 def write_stand_ins(document: Node, request: Request, files: EnvFiles) -> dict[str, StandIn]:

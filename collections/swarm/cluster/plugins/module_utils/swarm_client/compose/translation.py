@@ -95,6 +95,7 @@ def _variables(project: Project) -> VariableFacts:
         in_cluster(name): [key for key, node in service["environment"].items() if node.value is None]
         for name, service in project.document["services"].items()
     }
+    uses = None if project.request.stack_file else Uses(project)
     return VariableFacts(
         has_stored=bool(project.request.stored),
         digest=digest_of(project.request.stored),
@@ -108,7 +109,8 @@ def _variables(project: Project) -> VariableFacts:
         emptied=stored.emptied(project.request),
         blanks=project.findings.blanks,
         unset=unset,
-        uses=[] if project.request.stack_file else Uses(project).all,
+        uses=uses.all if uses else [],
+        mounted_folders=uses.folders if uses else {},
         env_files={in_cluster(name): origins.files for name, origins in project.env_origins.items()},
     )
 

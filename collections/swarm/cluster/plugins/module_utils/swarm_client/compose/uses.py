@@ -6,20 +6,24 @@ resources/inputs.py has the names of inputs and sources, and deploy/checks/spec_
 from __future__ import annotations
 
 import os
+import posixpath
+import re
 from collections.abc import Iterator
 from functools import reduce
 from operator import getitem
 
-from ..deploy.checks.spec_parts import FIELDS
+from ..deploy.checks.spec_parts import FIELDS, REST, WHOLE
 from ..deploy.desired import Use
 from ..resources import inputs
-from .folder_kinds import is_file, is_local, source_of
+from .folder_kinds import is_file, is_inside, is_local, source_of
 from .nodes import Node
 from .order import in_cluster
 from .project import NAME_VARIABLE, Project
 from .request import CLUSTER, DOT_ENV, SHELL, Request
 
 _ALWAYS_THERE = (NAME_VARIABLE, "PWD")
+_READ_BY_LOADER = re.compile(r"include\b.*|services\.(?P<service>.+)\.(env_file|label_file|extends)\b.*")
+_LITTER = re.compile(r"/(__pycache__/|\.DS_Store$|\.git/)")
 
 
 def find_source(name: str, request: Request) -> str:
@@ -39,6 +43,7 @@ class Uses:
         self._project, self._request = project, project.request
         self.all: list[Use] = []
         self.sources: dict[str, str] = {}
+        self.folders: dict[str, dict[str, str]] = {}
         further = self._request.sources[1:] if self._request.is_searched else ()
         self._overrides = {self._request.shown(path): path for path in further if isinstance(path, str)}
         for path in self._overrides.values():
@@ -47,6 +52,11 @@ class Uses:
         for name, service in project.document["services"].items():
             self._add_service(in_cluster(name), service)
             self._add_environment(name, service)
+            self._add_rest(in_cluster(name), service)
+        for chosen in project.findings.chosen_paths:
+            if (found := _READ_BY_LOADER.fullmatch(chosen.key)) and found["service"] not in project.inactive:
+                owner = found["service"] if project.document["services"].has(found["service"]) else ""
+                self._add_choice(chosen, in_cluster(owner), WHOLE)
         for kind in ("secret", "config"):
             for key, entry in project.document[f"{kind}s"].items():
                 self._add_blob(f"{kind} {entry.get('name') or f'{project.name}_{key}'}", entry)
@@ -64,6 +74,42 @@ class Uses:
     def _add_file(self, path: str, service: str, part: str) -> None:
         file, stand_in = os.path.relpath(path, self._request.folder), self._project.stand_ins.get(path)
         self._add(inputs.name_file(file), inputs.STORED if stand_in and not stand_in.own else path, service, part)
+        if inputs.is_env_name(file):
+            self.sources[inputs.name_env_part(part)] = self.sources[inputs.name_file(file)]
+
+    def _add_choice(self, path: Node, service: str, part: str) -> None:
+        """Add the variables in the path of a file."""
+        for name in (it for it in path.variables if it not in _ALWAYS_THERE):
+            choice = inputs.name_choice(name, os.path.relpath(path.value, self._request.folder))
+            self.sources[name] = self.sources[choice] = find_source(name, self._request)
+            self.all.append(Use(name=name, service=service, part=part, value="", choice=choice))
+
+    def _add_local_mount(self, mount: Node, service: str) -> None:
+        """Add a mounted file, or the files of a folder that travel as configs."""
+        source, target = source_of(mount, self._project), mount.get("target")
+        if is_file(mount, self._project):
+            self._add_file(source, service, f"file {target}")
+            self._add_choice(mount["source"], service, f"file {target}")
+            return
+        self.folders.setdefault(service, {})[target] = os.path.relpath(source, self._request.folder)
+        for path in dict.fromkeys(self._request.opened):
+            if is_inside(path, source) and not _LITTER.search(path):
+                part = f"file {posixpath.join(target, os.path.relpath(path, source))}"
+                self._add_file(path, service, part)
+                self._add_choice(mount["source"], service, part)
+
+    def _add_rest(self, short: str, service: Node) -> None:
+        """Add a service's profile, and each of its variables that no other part has."""
+        if service["profiles"]:
+            self.sources[inputs.name_profile(short)] = find_source("COMPOSE_PROFILES", self._request)
+        document = self._project.document
+        nodes = [service, *(document["networks"][key] for key in dict(service["networks"].items()) or ["default"])]
+        nodes += [document["volumes"][it.get("source", "")] for it in service["volumes"]]
+        nodes += [document["secrets"][it.get("source", "")]["name"] for it in service["secrets"]]
+        known = {use["name"] for use in self.all if use["service"] == short}
+        for leaf in _list_leaves(service.holding(nodes)):
+            for name in (it for it in leaf.variables if it not in known):
+                self._add_variable(name, short, REST)
 
     def _add_node(self, node: Node, service: str, part: str) -> None:
         leaves = list(_list_leaves(node))
@@ -84,8 +130,8 @@ class Uses:
         for name, node in (*service["labels"].items(), *service["deploy"]["labels"].items()):
             self._add_node(node, short, f"label {name}")
         for mount in service["volumes"]:
-            if is_local(mount, self._project) and is_file(mount, self._project):
-                self._add_file(source_of(mount, self._project), short, f"file {mount.get('target')}")
+            if is_local(mount, self._project):
+                self._add_local_mount(mount, short)
             volume = self._project.document["volumes"][mount.get("source", "")]
             for node in (mount["source"], volume["name"]):
                 self._add_node(node, short, f"mount at {mount.get('target')}")
@@ -112,6 +158,7 @@ class Uses:
         if entry["file"]:
             self._add_file(entry.get("file"), "", part)
             self.sources[part] = self.sources[self.all[-1]["name"]]
+            self._add_choice(entry["file"], "", part)
         elif entry["environment"]:
             self._add_variable(entry.get("environment"), "", part)
             self.sources[part] = find_source(entry.get("environment"), self._request)

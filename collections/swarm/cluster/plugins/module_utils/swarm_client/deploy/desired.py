@@ -130,6 +130,7 @@ class Use(TypedDict):
     service: str  # "" for each service that has the secret or config
     part: str  # as checks/spec_parts.py names it
     value: str  # "" if the input gives the whole part, or is secret
+    choice: NotRequired[str]  # if the input is in the path of a file: the name of that fact
 
 
 class VariableFacts(TypedDict, total=False):
@@ -146,6 +147,7 @@ class VariableFacts(TypedDict, total=False):
     unset: dict[str, list[str]]  # by service: the names that its environment lists, and that no source has
     uses: list[Use]
     env_files: dict[str, list[str]]  # by service: the env files that it names
+    mounted_folders: dict[str, dict[str, str]]  # by service and target: the path in the project
 
 
 @dataclass(frozen=True)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 
 from ..api import caller
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..resources import repositories
+from ..resources import history, repositories
 from ..resources.service import Services
 from .changes import Plan
 from .checking import hidden_externals, refusals_of
@@ -76,7 +77,9 @@ LOSS_CHECKS: list[Check] = [
     lambda it: ancestry.refusals(it.desired, it.state, it.options, it.plan),
     lambda it: variables.review(it.desired, it.state, it.options, it.plan),
     lambda it: mounted_env.find_refusals(it.desired, it.state, it.options, it.plan),
-    lambda it: machine.find_refusals(it.desired, it.state, it.options, it.plan),
+    lambda it: machine.find_refusals(
+        it.desired, it.state, it.options, it.plan, partial(history.services_in, it.client)
+    ),
 ]
 """The same for checks that only ask for consent. The plan is complete, so the cluster's checks still run."""
 
@@ -100,10 +103,11 @@ def check_plan(review: Review, warnings: list[str]) -> None:
     refusals = list(plan.refusals)
     for check in LOSS_CHECKS:
         plan.refusals += check(review)
+    plain = plan.refusals[len(refusals) :]  # they quote no value, and a mask in their own words would reveal one
     for check in CLUSTER_CHECKS:
         refusals = refusals or list(check(review))
     values = desired.variables.get("confidential", {})
-    refusals = [variables.masked(text, values) for text in (*plan.refusals, *refusals)]
+    refusals = [text if text in plain else variables.masked(text, values) for text in (*plan.refusals, *refusals)]
     warnings += [variables.masked(text, values) for text in plan.warnings]
     if options.lenient and not plan.refusals:
         warnings += [f"the cluster would refuse this now: {text}" for text in refusals]

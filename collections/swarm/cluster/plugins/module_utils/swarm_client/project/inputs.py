@@ -22,7 +22,7 @@ _PIPELINE_SIGNS = ("CI", "JENKINS_URL", "TF_BUILD", "TEAMCITY_VERSION")
 def identify_checkout(folder: str) -> str:
     """Return a name for this user's folder on this machine. All pipelines are one checkout, since runners change."""
     if any(os.environ.get(name, "").lower() not in ("", "0", "false") for name in _PIPELINE_SIGNS):
-        return "pipeline"
+        return inputs.PIPELINE
     return hashlib.sha256(os.fsencode(f"{this_user()}:{os.path.realpath(folder)}")).hexdigest()[:12]
 
 

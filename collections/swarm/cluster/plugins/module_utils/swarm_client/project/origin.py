@@ -17,6 +17,7 @@ from ..compose.content import Content
 from ..compose.copied_paths import find_patterns, is_copied
 from ..compose.project import Project
 from ..deploy.rollout.lock import this_user
+from ..resources.inputs import is_env_name
 from ..resources.repositories import remote_of
 from .inputs import describe_inputs
 
@@ -34,7 +35,8 @@ def origin_of(project: Project, builds: Iterable[Build]) -> Json:
     deployed differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere.
 
     `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty.
-    `Nearby` lists the files that another deployment may have used as compose files."""
+    `Nearby` lists the files that another deployment may have used as compose files.
+    `Converted` lists the deployed files that have other line ends than in git."""
     folder = project.request.folder
     has_files = any(isinstance(source, str) for source in project.request.sources)
     origin = place_of(folder) if has_files else {}  # an inline definition has only the shell's folder
@@ -46,10 +48,11 @@ def origin_of(project: Project, builds: Iterable[Build]) -> Json:
     if tree is None:
         return {**origin, "User": this_user(), "Commit": "", "Files": files, "Uncommitted": []}
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
-    settings = {*project.env_files, *secrets}
+    settings = {*project.env_files, *secrets, *filter(is_env_name, project.request.opened)}
+    contexts = [build.context for build in builds if build.context]
     uncommitted = [path for path in project.request.opened if tree.has_changed(path)]
     uncommitted += [path for path in project.request.opened if path not in settings and tree.lacks(path)]
-    for context in (build.context for build in builds if build.context):
+    for context in contexts:
         recipe = context.recipe_file if isinstance(context, Context) else ""
         if recipe and (tree.has_changed(recipe) or tree.lacks(recipe)):
             uncommitted.append(recipe)
@@ -65,7 +68,18 @@ def origin_of(project: Project, builds: Iterable[Build]) -> Json:
         "Commit": origin["Ancestors"][0] + ("-dirty" if is_dirty else ""),
         "Files": files,
         "Uncommitted": [_shown(path, folder) for path in dict.fromkeys(uncommitted)],
+        "Converted": _find_converted(project, contexts, tree),
     }
+
+
+def _find_converted(project: Project, contexts: list[Context | Content], tree: _WorkTree) -> list[str]:
+    """Return the files that tasks get with CRLF only because of this clone's settings."""
+    request, parsed = project.request, {*project.compose_files, *project.env_files}
+    sent = {path for path, data in request.files.items() if b"\r\n" in data and path not in parsed}
+    if contexts and _git(request.folder, "config", "--type=bool", "core.autocrlf") == "true":
+        sent.update(os.path.join(context.folder, path) for context in contexts for path in context.paths)
+    converted = tree.list_converted() if sent else set()
+    return sorted(_shown(path, request.folder) for path in sent if os.path.realpath(path) in converted)
 
 
 def _find_ignored(context: Context | Content, tree: _WorkTree) -> list[str]:
@@ -220,6 +234,15 @@ class _WorkTree:
         batches = (paths[start : start + _BATCH] for start in range(0, len(paths), _BATCH))
         present = [blob for batch in batches for blob in _git(self._top, "hash-object", "--", *batch).split()]
         return [path for path, blob in zip_longest(paths, present) if blob != hashes[path]]
+
+    def list_converted(self) -> set[str]:
+        """Return the files with LF in git and CRLF here, unless the project's attributes ask for that."""
+        entries = (line.partition("\t") for line in _git(self._top, "ls-files", "-z", "--eol").split("\0"))
+        return {
+            os.path.join(self._top, name)
+            for facts, _tab, name in entries
+            if facts.split()[:2] == ["i/lf", "w/crlf"] and "eol=crlf" not in facts
+        }
 
     def has_changed(self, path: str) -> bool:
         """Whether git shows a change of this file or in this folder."""

@@ -45,7 +45,12 @@ def load_with_stored(
         except ComposeError as error:
             raise ComposeError(f"{error}\nThe cluster's variables were not read: {failure}") from None
         raise
-    project = load(request, findings)
+    try:
+        project = load(request, findings)
+    except ComposeError as error:
+        if " is not set: " not in str(error):
+            raise
+        raise ComposeError(f"{error}\nSet each variable, or store it for everybody with `swarm env set`.") from None
     unset = {it["name"] for it in findings.blanks if not it["default"]} - request.variables.keys()
     if unset and not request.stored:
         findings.warnings += _stored_elsewhere(find_client(), project.name, unset)

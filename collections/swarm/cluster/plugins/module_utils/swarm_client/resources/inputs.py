@@ -6,10 +6,13 @@
     Sources     the source of each input that a service uses, by the names that the functions below give,
                 and of each "secret NAME" and "config NAME"
 
-project/inputs.py finds them, the history keeps them, and deploy/checks/machine.py compares them.
+project/inputs.py finds them, the history keeps them, and deploy/checks/differences.py compares them.
 """
 
 from __future__ import annotations
+
+import os
+import re
 
 LEVEL = 6
 
@@ -20,7 +23,20 @@ ENVIRONMENT = "environment"
 STORED = "cluster"
 NOWHERE = "none"  # the variable is empty or not set
 
+PIPELINE = "pipeline"  # the checkout of all pipelines
+
 _IN = " in "
+_ENV_NAME = re.compile(r"\.env([._-].*)?|.*\.env")
+
+
+def is_env_name(path: str) -> bool:
+    """Whether a file has a name such as .env, .env.production or app.env."""
+    return bool(_ENV_NAME.fullmatch(os.path.basename(path)))
+
+
+def name_env_part(part: str) -> str:
+    """Return the name of a mounted file or a config that holds an env file."""
+    return f"the env {part}"
 
 
 def name_file(path: str) -> str:
@@ -36,6 +52,21 @@ def name_entry(variable: str, path: str) -> str:
 def name_setting(part: str, service: str, path: str) -> str:
     """Return the name of a part of a service that an override file sets."""
     return name_entry(f"the {part} of {service}", path)
+
+
+def name_choice(variable: str, path: str) -> str:
+    """Return the name of the fact that a variable is in the path of a file."""
+    return f"the choice of {path} by {variable}"
+
+
+def is_choice(name: str, variable: str = "") -> bool:
+    """Whether `name_choice` has given a name, for this variable or for any."""
+    return name.startswith("the choice of ") and variable in ("", name.rpartition(" by ")[2])
+
+
+def name_profile(service: str) -> str:
+    """Return the name of the profile that makes a service active."""
+    return f"the profile of {service}"
 
 
 def split_entry(name: str) -> tuple[str, str]:

@@ -17,9 +17,11 @@ ALLOW_OLDER = "--allow-older (allow_older in Ansible)"
 COMPLETE = ("succeeded", "submitted", "found")
 
 
-def running_entry(state: State) -> Json:
-    """The last deployment or rollback that has reached its services; {} if there is none, or the stack is down."""
+def running_entry(state: State, service: str = "") -> Json:
+    """The last deployment or rollback that has reached its services, or this one; {} if there is none, or the stack
+    is down."""
     complete = [entry for entry in state.history if entry["Result"] in COMPLETE]
+    complete = [it for it in complete if not service or it.get("Restores") or repositories.has_deployed(it, service)]
     return complete[-1] if complete and state.services else {}
 
 
@@ -33,7 +35,7 @@ def is_new_commit(origin: Json, state: State) -> bool:
 def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
     """Adds a warning instead if the user allows the commit, or if it may be on another line of development."""
     origin, running = options.origin, running_entry(state)
-    ours, theirs = commit_of(origin), commit_of(running)
+    ours = commit_of(origin)
     if desired.stack_file or not ours or not repositories.is_same(origin, state.history):
         return []
     commit = _Commit(origin, state.history)
@@ -44,6 +46,14 @@ def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> li
         for entry in unfinished[-1:]
         if commit.precedes(commit_of(entry))
     ]
+    entries = [running_entry(state, short) for short, change in plan.services.items() if change.current]
+    by_commit = {commit_of(entry): entry for entry in (*entries, running)}
+    return [text for entry in by_commit.values() for text in _compare_commit(commit, entry, state, options, plan)]
+
+
+def _compare_commit(commit: _Commit, running: Json, state: State, options: Options, plan: Plan) -> list[str]:
+    origin = options.origin
+    ours, theirs = commit_of(origin), commit_of(running)
     if theirs in ("", ours) or commit.follows(theirs):
         return []
     runs = f"commit {theirs}, which stack {state.stack} runs"

@@ -16,7 +16,7 @@ from ..changes import Plan
 from ..desired import STAND_IN_HEADER
 from ..state import State
 from ..traffic import guards, public_ports
-from .machine import find_entry
+from .differences import find_entry
 from .mounted_env import read_entries
 from .spec_parts import Parts, read_both_versions
 from .variables import SHORTEST
@@ -39,7 +39,7 @@ def find_refusals(state: State, plan: Plan, variables: Variables, listed: list[J
         if names:
             found.append(
                 f"service {change.name} would get back the replaced value of {', '.join(dict.fromkeys(names))}. "
-                f"To keep the present value, check out the old commit and run `swarm deploy --allow-older`."
+                f"To keep the present value, deploy the old files instead, with `swarm deploy --allow-older`."
             )
     return [*found, "To restore all of this on purpose, add --allow-older."] if found else []
 
@@ -61,12 +61,13 @@ def _find_values(present: Parts, former: Parts, variables: Variables, restored: 
 
 
 def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]:
-    """Yield the secrets that go back although no commit has changed them."""
+    """Yield the secrets and env files that go back although no commit has changed them."""
     sources = (running.get("Inputs") or {}).get("Sources", {})
     outside = (inputs.CHECKOUT, inputs.ENVIRONMENT, inputs.OPTION) if repositories.commit_of(running) else ()
     for part, text in present.items():
         is_secret = part.startswith("secret ") and sources.get(part) in (inputs.STORED, *outside)
-        if is_secret and former.get(part, text) != text:
+        is_env_file = sources.get(inputs.name_env_part(part)) in outside
+        if (is_secret or is_env_file) and former.get(part, text) != text:
             yield f"the {part}"
 
 

@@ -8,58 +8,48 @@ to this run, or an edit in a checkout that agreed with the stack before.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
 
 from ...api.answers import Json
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
+from ...rules.words import listed
 from ..changes import Plan, Remove
-from ..desired import ALLOW_EMPTY, ALLOW_LOCAL, Desired, Options, Use
+from ..desired import ALLOW_EMPTY, ALLOW_LOCAL, Desired, Options
 from ..state import State
 from ..traffic import guards
-from .ancestry import COMPLETE
-from .spec_parts import Parts, has_same_value, read_both_versions
+from .differences import Comparison, Difference, find_entry, is_same_commit, read_sources
+from .spec_parts import read_settings
 
 MOST_CHECKOUTS = 20
 _REACH = ("label swarm.http.", "label swarm.publish.", "ports")
 """The parts that decide who reaches a service."""
-_PLACES = {CHECKOUT: "a file that is not in git", ENVIRONMENT: "its environment", OPTION: "--env-file"}
+_PLACES = {CHECKOUT: "outside of git", ENVIRONMENT: "its environment", OPTION: "--env-file"}
+ReadKept = Callable[[Json], dict[str, Json]]
+"""Returns the services of a kept deployment, by name."""
 
 
-@dataclass(frozen=True)
-class _Difference:
-    """An input that changes a part of a service. `before` and `now` are its sources; `before` is "" if unknown."""
-
-    name: str
-    service: str
-    part: str
-    before: str
-    now: str
-    entry: Json  # the deployment that the service runs
-
-
-def find_entry(state: State, service: str = "") -> Json:
-    """Return the last complete deployment, or the last one of a service; {} if there is none. The services of a
-    first deployment stay even if it has failed, so that one counts too."""
-    complete = [entry for entry in state.history if entry["Result"] in COMPLETE]
-    complete = complete or [entry for entry in state.history if entry.get("Inputs") and state.services]
-    return next((it for it in reversed(complete) if not service or repositories.has_deployed(it, service)), {})
-
-
-def find_refusals(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
+def find_refusals(desired: Desired, state: State, options: Options, plan: Plan, read_kept: ReadKept) -> list[str]:
     """Return each reason with its remedy. A reason that the user has allowed becomes a warning."""
     origin = options.origin
     if desired.stack_file or "Inputs" not in origin or not repositories.is_same(origin, state.history):
         return []
     allowed = {ALLOW_EMPTY: options.allow_empty, ALLOW_LOCAL: options.allow_local, "": True}
     refusals = []
-    reasons = [*_compare_files(origin, state, plan), *_compare_values(desired, origin, state, plan)]
+    reasons = [*_compare_files(origin, state, plan), *_compare_values(desired, origin, state, plan, read_kept)]
+    reasons += [*_compare_profiles(desired, origin, state, plan), *_find_uncommitted(origin, state, plan)]
+    if origin.get("Converted") and plan.services:
+        plan.warnings.append(
+            f"this checkout has CRLF line ends in {listed(origin['Converted'])}, but git has LF. A script with CRLF "
+            f"does not start. Commit `* text=auto eol=lf` in .gitattributes, and clone again."
+        )
     for fact, remedy, flag in dict.fromkeys(reasons):
         if allowed[flag]:
             plan.warnings.append(fact)
         else:
             refusals.append(f"{fact}. {remedy} If you mean the change, deploy with {flag}.")
+    lacking = tuple(f": {name} is empty or not set" for name in re.findall(r" got (\w+) from ", " ".join(refusals)))
+    plan.warnings[:] = [text for text in plan.warnings if not text.partition(", so its default")[0].endswith(lacking)]
     return refusals
 
 
@@ -69,14 +59,19 @@ def record_inputs(desired: Desired, state: State, origin: Json, plan: Plan) -> t
         return None, False
     ours, theirs = origin["Inputs"], find_entry(state).get("Inputs") or {}
     others = [it for it in theirs.get("Checkouts", ()) if it not in ours["Checkouts"]]
-    differences = [it for it in _find_differences(desired, origin, state, plan) if it.part != "build"]
+    differences = [it for it in Comparison(desired, origin, state, plan).find_differences() if it.is_certain]
+    if left_out := _list_left_out(desired, state):  # they keep what the earlier inputs gave
+        waived = set(map(inputs.name_profile, left_out)) if plan.services else set()
+        waived.update(filter(inputs.is_choice, theirs.get("Sources", ())))
+        kept = {name: source for name, source in theirs.get("Sources", {}).items() if name not in waived}
+        ours = {**ours, "Sources": kept | ours["Sources"]}
     if ours["Files"] != theirs.get("Files") or any(_outdates_checkouts(it) for it in differences):
         others = []
     is_news = not desired.named and any(ours[key] != theirs.get(key) for key in ("Files", "Sources"))
     return {**ours, "Checkouts": [*others, *ours["Checkouts"]][-MOST_CHECKOUTS:]}, is_news
 
 
-def _outdates_checkouts(difference: _Difference) -> bool:
+def _outdates_checkouts(difference: Difference) -> bool:
     return CHECKOUT in (difference.before, difference.now) and difference.now != STORED
 
 
@@ -85,10 +80,8 @@ def _has_agreed(origin: Json, entry: Json) -> bool:
     return origin["Inputs"]["Checkouts"][0] in (entry.get("Inputs") or {}).get("Checkouts", ())
 
 
-def _is_same_commit(origin: Json, entry: Json) -> bool:
-    """Whether both are one commit without changes."""
-    commit = repositories.commit_of(origin)
-    return bool(commit) and all(it.get("Commit", "").split(" ")[0] == commit for it in (origin, entry))
+def _has_deployed_last(origin: Json, entry: Json) -> bool:
+    return bool((entry.get("Inputs") or {}).get("Checkouts", [])[-1:] == origin["Inputs"]["Checkouts"])
 
 
 def _describe_entry(entry: Json) -> str:
@@ -101,7 +94,7 @@ def _compare_files(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str
     for entry in (find_entry(state, short) for short in (*plan.services, *removed)):
         if entry.get("Inputs"):
             yield from _compare_files_with(entry, origin)
-        elif _is_same_commit(origin, entry):  # an older release has recorded no files
+        elif is_same_commit(origin, entry):  # an older release has recorded no files
             for loss in guards.losses(plan):
                 fact = f"{loss}, although {_describe_entry(entry)} had the same commit"
                 yield fact, "Use the compose files and variables of that deployment.", ALLOW_EMPTY
@@ -125,88 +118,116 @@ def _compare_files_with(entry: Json, origin: Json) -> Iterator[tuple[str, str, s
             yield f"only this checkout adds {path}, which {last} did not use", naming, ALLOW_LOCAL
 
 
-def _find_differences(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[_Difference]:
-    ours = origin["Inputs"]["Sources"]
-    for short, change in plan.services.items():
+def _list_left_out(desired: Desired, state: State) -> list[str]:
+    """Return the deployed services that are in no active profile."""
+    return [] if desired.named else [short for short in desired.inactive if state.service(short)]
+
+
+def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+    """Yield a reason for each service that would stay behind because this run lacks COMPOSE_PROFILES."""
+    for short in _list_left_out(desired, state):
         entry = find_entry(state, short)
-        deployed, planned = read_both_versions(change, state, plan)
-        if not entry or not deployed:
-            continue
-        theirs = (entry.get("Inputs") or {}).get("Sources", {})
-        uses = [it for it in desired.variables.get("uses", ()) if it["service"] in ("", short)]
-        for use in (it for it in uses if _changes_part(it, deployed, planned)):
-            name, part = use["name"], use["part"]
-            file = inputs.split_entry(name)[1]
-            before = theirs.get(name, NOWHERE if file and inputs.name_file(file) in theirs else "")
-            if part in deployed or before == NOWHERE:  # otherwise the project has a new line
-                yield _Difference(name, short, part, before, ours.get(name, NOWHERE), entry)
-        for part in (part for part, text in deployed.items() if text and text != planned.get(part)):
-            names = _name_env_entries(part, desired.variables["env_files"][short], planned, ours)
-            names += [inputs.name_setting(part, short, file) for file in origin["Inputs"]["Files"]]
-            for name in (it for it in names if it in theirs and it not in ours):
-                yield _Difference(name, short, part, theirs[name], NOWHERE, entry)
+        before = read_sources(entry).get(inputs.name_profile(short), "")
+        if before and _is_lacking(Difference("COMPOSE_PROFILES", short, "", before, NOWHERE, entry), origin):
+            fact = f"the profile of {short} came from COMPOSE_PROFILES, but this run lacks it and leaves {short} behind"
+            remedy = "Name it there or with --profile (profiles in Ansible)."
+            yield fact, remedy, ALLOW_EMPTY if plan.services else ""
+        elif plan.services:
+            plan.notes.append(f"Service {short} is in no active profile, so it stays as it is.")
 
 
-def _name_env_entries(part: str, files: list[str], planned: Parts, sources: dict[str, str]) -> list[str]:
-    """Return the inputs that may have given a variable, unless a compose file or the cluster gives it now."""
-    kind, _space, variable = part.partition(" ")
-    names = [inputs.name_entry(variable, file) for file in files if kind == "variable"]
-    return names if part not in planned or any(sources.get(name) in (PROJECT, CHECKOUT) for name in names) else []
+def _find_uncommitted(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+    """Yield a warning for another checkout's uncommitted changes. They may have been committed since."""
+    for entry in (find_entry(state, short) for short, change in plan.services.items() if change.current):
+        is_dirty = entry.get("Commit", "").split(" ")[0].endswith("-dirty")
+        if is_dirty and entry.get("Inputs") and not _has_deployed_last(origin, entry):
+            yield f"{_describe_entry(entry)} had uncommitted changes; those that this checkout lacks are undone", "", ""
 
 
-def _changes_part(use: Use, deployed: Parts, planned: Parts) -> bool:
-    if not use["service"] and use["part"] not in planned:
-        return False
-    before, after = deployed.get(use["part"], ""), planned.get(use["part"], "")
-    return before != after and not has_same_value(use["value"], before, after)
-
-
-def _is_lacking(difference: _Difference, origin: Json) -> bool:
+def _is_lacking(difference: Difference, origin: Json) -> bool:
     """Whether the last machine had a value that this machine was not given."""
     before, now, entry = difference.before, difference.now, difference.entry
     if not entry.get("Inputs"):
-        return now == NOWHERE and difference.part.startswith(_REACH) and _is_same_commit(origin, entry)
+        return now == NOWHERE and difference.part.startswith(_REACH) and is_same_commit(origin, entry)
     if before == CHECKOUT:
-        file = inputs.split_entry(difference.name)[1] or ".env"
-        return now == NOWHERE and not (_has_agreed(origin, entry) and file in origin["Files"])
+        file = inputs.split_entry(difference.name)[1]
+        is_deleted = file in origin["Files"] if file else not inputs.is_variable(difference.name)  # nothing asks for it
+        return now == NOWHERE and not (is_deleted and _has_agreed(origin, entry))
     if now not in (NOWHERE, PROJECT, CHECKOUT):
         return False
-    is_last = entry["Inputs"]["Checkouts"][-1:] == origin["Inputs"]["Checkouts"]
-    loses_reach = now == NOWHERE and difference.part.startswith(_REACH)
-    return before == OPTION or (before == ENVIRONMENT and (not is_last or loses_reach))
+    is_last = _has_deployed_last(origin, entry)
+    is_pipeline = inputs.PIPELINE in origin["Inputs"]["Checkouts"]
+    is_risky = now == NOWHERE and (is_pipeline or difference.part.startswith(_REACH))
+    return before == OPTION or (before == ENVIRONMENT and (not is_last or is_risky))
 
 
-def _is_foreign(difference: _Difference, origin: Json) -> bool:
+def _is_foreign(difference: Difference, origin: Json) -> bool:
     """Whether a value of this checkout replaces one that the checkout has never had."""
-    if difference.part == "image" and not _is_same_commit(origin, difference.entry):  # a release has a new tag
+    if difference.part == "image" and not is_same_commit(origin, difference.entry):  # a release has a new tag
         return False
     return bool(difference.before) and difference.now == CHECKOUT and not _has_agreed(origin, difference.entry)
 
 
-def _compare_values(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+def _was_changed_by_hand(difference: Difference, state: State, plan: Plan, kept: dict[str, Json]) -> bool:
+    """Whether the plan only restores what the last deployment gave, as after `swarm scale`."""
+    change = plan.services[difference.service]
+    if change.name not in kept or not change.current or difference.entry["ID"] != state.history[-1]["ID"]:
+        return False
+    specs = (kept[change.name]["Spec"], change.current["Spec"], change.spec)
+    given, running, planned = (read_settings(spec).get(difference.part) for spec in specs)
+    return given == planned != running
+
+
+def _compare_values(
+    desired: Desired, origin: Json, state: State, plan: Plan, read_kept: ReadKept
+) -> Iterator[tuple[str, str, str]]:
     """Yield the fact, the remedy and the flag for each input. A fact without a flag is only a warning."""
-    told = set(re.findall(r"\w+", " ".join(text for text in plan.refusals if ALLOW_EMPTY in text)))
+    earlier = [text for text in plan.refusals if ALLOW_EMPTY in text]
+    earlier += [text.partition(" would empty ")[2] for text in plan.refusals]
+    told = set(re.findall(r"\w+", " ".join(earlier)))
     places: dict[tuple[str, str, str], list[str]] = {}
-    for difference in _find_differences(desired, origin, state, plan):
+    kept: dict[str, Json] = {}
+    for difference in Comparison(desired, origin, state, plan).find_differences():
         is_told = difference.now == NOWHERE and inputs.split_entry(difference.name)[0] in told
-        if not is_told and (reason := _explain_difference(difference, origin)):
+        if is_told or not (reason := _explain_difference(difference, origin)):
+            continue
+        if not kept and state.history[-1]["Kept"]:
+            kept = read_kept(state.history[-1])
+        if not _was_changed_by_hand(difference, state, plan, kept):
             places.setdefault(reason, []).append(f"the {difference.part} of {difference.service}")
     for (fact, remedy, flag), parts in places.items():
         yield f"{fact} {', '.join(dict.fromkeys(parts))}", remedy, flag
 
 
-def _explain_difference(difference: _Difference, origin: Json) -> tuple[str, str, str] | None:
-    name, last = difference.name, _describe_entry(difference.entry)
+def _choose_remedy(difference: Difference, origin: Json) -> str:
+    """`--for` keeps a stored variable out of the env files that have never had it."""
+    name = difference.name
     variable, file = inputs.split_entry(name)
-    command = f"swarm env set {variable}" + (f" --for {file}" if file not in ("", ".env") else "")
-    remedy = f"Store the right value for everybody with `{command}`."
     if not inputs.is_variable(name):
-        remedy = "Get the version of that file that was deployed."
+        path = name.removeprefix(inputs.name_file(""))
+        if inputs.is_env_name(path):
+            return f"Run `swarm env import {path}` where that file is right."
+        return "Get the version of that file that was deployed."
+    if any(inputs.is_choice(it, name) for it in read_sources(origin)):
+        return f"Give {name} the deployed value in .env or the environment; a stored variable cannot choose a path."
+    command = f"swarm env set {variable} --for {file or '/dev/null'}"
+    if not file and difference.before != CHECKOUT:
+        return f"Store the right value for everybody with `{command}`."
+    return f"Run `swarm env import {file or '.env'}` where that file is right, or `{command}`."
+
+
+def _explain_difference(difference: Difference, origin: Json) -> tuple[str, str, str] | None:
+    name, last = difference.name, _describe_entry(difference.entry)
+    (variable, file), remedy = inputs.split_entry(name), _choose_remedy(difference, origin)
+    if file and not inputs.is_variable(name):
+        name = f"a setting in {file}"
     if _is_lacking(difference, origin):
         place = _PLACES.get(difference.before, "its machine")
-        return f"{last} got {name} from {place}, but this run lacks that value, which changes", remedy, ALLOW_EMPTY
+        if difference.before == CHECKOUT and inputs.is_variable(difference.name):
+            name, place = variable, f"its {file or '.env'}"
+        return f"{last} got {name} from {place}, but this run lacks it, which changes", remedy, ALLOW_EMPTY
     if not _is_foreign(difference, origin):
         return None
-    if difference.part == "build":  # a spec does not show the arguments of its build
+    if not difference.is_certain:
         return f"{name} comes from this checkout, and {last} may have had another value for", "", ""
-    return f"{name} is not in git, and differs from what {last} had, which changes", remedy, ALLOW_LOCAL
+    return f"{name} is not in git, and differs from what is deployed, which changes", remedy, ALLOW_LOCAL

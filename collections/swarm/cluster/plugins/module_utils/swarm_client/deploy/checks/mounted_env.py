@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Iterator
 
@@ -17,6 +18,10 @@ _ENTRY = re.compile(
 
 def read_entries(text: str) -> dict[str, str]:
     """Return the variables of an env file that have a value, without the quotes around it."""
+    data = text.encode(errors="surrogateescape")
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        text = data.decode("utf-16", errors="replace")
+    text = re.sub(r"\r\n?", "\n", text.removeprefix("\ufeff"))
     return {name: bare for name, value in _ENTRY.findall(text) if (bare := value.partition(" #")[0].strip(" '\""))}
 
 

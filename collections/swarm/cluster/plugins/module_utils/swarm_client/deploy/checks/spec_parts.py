@@ -43,23 +43,56 @@ FIELDS = {
     "deploy.placement.constraints": "TaskTemplate.Placement.Constraints",
 }
 """The field of a spec for each key of a service that is one part."""
+REST, WHOLE = "further settings", "settings"
+"""The part with all that has no part of its own, and the whole spec as a part."""
+BLOBS = ("secret ", "config ", "file ")
+_NOT_IN_REST = {
+    *(field for key, field in FIELDS.items() if key not in ("network_mode", "restart", "dns")),
+    *(f"{_CONTAINER}.{name}" for name in ("Env", "Labels", "Mounts", "Secrets", "Configs")),
+    *("Name", "Labels", "EndpointSpec.Ports", "TaskTemplate.ForceUpdate", "TaskTemplate.Placement.Platforms"),
+}
 
 
 def read_both_versions(change: DeclareService, state: State, plan: Plan) -> tuple[Parts, Parts]:
     """Return the parts of a service as it is deployed, and as it is planned. A new service has no deployed parts."""
-    configs = {name: base64.b64decode(read(it, "Spec.Data") or "") for name, it in state.blobs["config"].items()}
+    configs = _read_configs(state)
     configs |= {it.name: it.wanted.data for it in plan.changes if isinstance(it, CreateBlob) and it.kind == "config"}
     planned_blobs = _read_blobs(change.spec, configs)
-    planned = _read_settings(change.spec) | planned_blobs
+    planned = read_settings(change.spec) | planned_blobs
     if change.current:
-        return _read_settings(change.current["Spec"]) | _read_blobs(change.current["Spec"], configs), planned
+        return read_settings(change.current["Spec"]) | _read_blobs(change.current["Spec"], configs), planned
     departed = state.departed.get(change.name)  # its secrets and configs are gone, so they count as unchanged
-    return (_read_settings(departed["Spec"]) | planned_blobs if departed else {}), planned
+    return (read_settings(departed["Spec"]) | planned_blobs if departed else {}), planned
 
 
-def _read_settings(spec: Json) -> Parts:
+def read_other_services(state: State, names: set[str]) -> list[Parts]:
+    """Return the parts of the stack's deployed and departed services, except for those with these names."""
+    configs = _read_configs(state)
+    running = [it["Spec"] for name, it in state.services.items() if name not in names]
+    departed = [it["Spec"] for name, it in state.departed.items() if name not in names]
+    return [*(read_settings(spec) | _read_blobs(spec, configs) for spec in running), *map(read_settings, departed)]
+
+
+def _read_configs(state: State) -> dict[str, bytes]:
+    return {name: base64.b64decode(read(it, "Spec.Data") or "") for name, it in state.blobs["config"].items()}
+
+
+def _spell_rest(spec: Json) -> str:
+    def drop_parts(fields: Json, prefix: str) -> Json:
+        kept = {key: it for key, it in fields.items() if prefix + key not in _NOT_IN_REST}
+        return {key: drop_parts(it, f"{prefix}{key}.") if isinstance(it, dict) else it for key, it in kept.items()}
+
+    options = ("ReadOnly", "TmpfsOptions", "VolumeOptions.DriverConfig", "VolumeOptions.Subpath")
+    mounts = [[read(mount, option) for option in options] for mount in mounts_in(spec)]
+    secrets = [_strip_version(it["SecretName"]) for it in read(spec, f"{_CONTAINER}.Secrets") or []]
+    return _spell_value([drop_parts(spec, ""), mounts, secrets])
+
+
+def read_settings(spec: Json) -> Parts:
+    """Return the parts of a spec, without its secrets and configs."""
     labels = {**labels_of(spec), **(read(spec, f"{_CONTAINER}.Labels") or {})}
     parts = {key: _spell_value(read(spec, field)) for key, field in FIELDS.items()}
+    parts |= {REST: _spell_rest(spec), WHOLE: _spell_value(spec)}
     parts["image"] = parts["build"].partition("@")[0]
     addresses = [labels.get(f"swarm.publish.{name}") for name in ("ports", "addresses")]
     parts["ports"] = _spell_value([read(spec, "EndpointSpec.Ports"), *addresses])

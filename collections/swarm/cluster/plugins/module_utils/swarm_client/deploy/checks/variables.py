@@ -90,7 +90,8 @@ def _replacing(
     for config in (it for it in plan.changes if isinstance(it, CreateBlob) and it.kind == "config"):
         for _number, newest in blobs.versions(config.wanted.name, state.blobs["config"].values())[-1:]:
             old, new = blobs.shown_stored("config", newest), blobs.shown_content("config", config.wanted.data)
-            if blank := _new_blank([old], [new], blanks):
+            fitting = (it for it in blanks if not it["default"] or " services." not in it["place"])
+            if blank := _new_blank([old], [new], fitting):
                 yield blank, f"config {newest['Spec']['Name']}"
 
 

@@ -20,9 +20,12 @@ def review_outer_folders(desired: Desired, state: State, plan: Plan) -> None:
         stack = name.partition(".")[0]
         if stack != state.stack and (path := path_of(stack, name)):
             others[name] = path
+    in_use = {volume["Name"] for volume in state.volumes if volume["Services"]}
     for folder in (it for it in desired.folders if it["volume"]):
         path, is_new = folder["path"], folder in plan.new_data
-        twins = sorted(name for name, other in others.items() if _may_be_same(path, other))
+        twins = sorted(
+            name for name, other in others.items() if _may_be_same(path, other) and (is_new or name in in_use)
+        )
         fact = f"{folder['place']}: {shown(path)} is volume {folder['volume']}"
         if twins:
             (plan.warnings if is_new else plan.notes).append(f"{fact}, {_describe_twin(twins[0])}")

@@ -1,6 +1,7 @@
 """Compares the guards of two versions of a service, address by address. No I/O.
 
-Only the kinds count. Other users or addresses are an ordinary change, which the plan shows.
+Only the kinds count. Other users or addresses are an ordinary change, which the plan shows. A list of all
+addresses counts as a lost guard.
 """
 
 from __future__ import annotations
@@ -71,10 +72,10 @@ def lost(before: Json, after: Json, others: Iterable[Json] = ()) -> list[str]:
     """Each guard's label in the first spec, with an address that lacks such a guard with the second.
 
     `others` are the specs of services that may have taken over addresses."""
-    old, new = table_of(before), table_of(after)
+    old, new = _list_closed(before), _list_closed(after)
     if not any(old.values()):
         return []
-    served = {address: guards for spec in others for address, guards in table_of(spec).items()} | new
+    served = {address: guards for spec in others for address, guards in _list_closed(spec).items()} | new
     old_hosts, found = [host for host, _path in old], dict[str, str]()
     for host in dict.fromkeys(host for host, _path in (*new, *old)):
         former = host if host in old_hosts else old_hosts[0]  # a new name shows the same pages
@@ -83,6 +84,16 @@ def lost(before: Json, after: Json, others: Iterable[Json] = ()) -> list[str]:
             for kind in sorted(had.keys() - has.keys()) if has is not None else ():
                 found.setdefault(had[kind], f"{host}{path or '/'}")
     return [f"{label} at {address}" for label, address in found.items()]
+
+
+def _list_closed(spec: Json) -> Table:
+    """Return the table without the guards that admit every IPv4 address."""
+    texts = {name: text.replace(",", " ").split() for name, text in labels_of(spec).items()}
+    open_labels = {name for name, words in texts.items() if "0.0.0.0/0" in words}
+    return {
+        address: {kind: label for kind, label in guards.items() if label not in open_labels}
+        for address, guards in table_of(spec).items()
+    }
 
 
 def present_spec(change: DeclareService) -> Json:

@@ -77,7 +77,9 @@ async def test_an_old_version_that_fails_too_blocks_nothing(site, config):
     await busy(site, config)
     site.versions["v1"] = broken
     assert await site.deploy("v2", broken) == "completed"
-    assert site.check.evidence.endswith("/ answered 500, and the old version answered 500") and site.check.doubtful
+    assert site.check.evidence.endswith("/ answered 500, and the old version answered 500") and site.check.excused
+    await site.deploy("v3", broken)
+    assert site.check.excused
 
 
 @with_site
@@ -99,6 +101,16 @@ async def test_a_crawler_that_arrives_with_the_new_version_blocks_nothing(site):
     site.invite(20, ["/broken"])
     assert await site.settle() == "completed"
     assert "on paths that are not known to have worked" in site.check.evidence
+
+
+@with_site
+async def test_many_broken_pages_count_although_nobody_has_visited_them_before(site):
+    await site.create(AT_ONCE)
+    site.versions["v2"] = lambda path: 200 if path == "/" else 500
+    await site.change("v2")
+    await site.w.until(lambda: site.serving == ["v2", "v2"])
+    site.invite(5, [f"/{number}" for number in range(5)])
+    assert await site.settle() == "rollback_completed"
 
 
 @with_site
@@ -292,7 +304,7 @@ async def test_a_site_that_has_never_worked_fails_each_check_until_it_answers(si
     await site.w.until(lambda: site.check.state == "failed", 10)
     for image in ("v2", "v3"):
         assert await site.deploy(image, broken) == "completed"
-        assert (site.check.state, site.check.rechecks, site.serving) == ("failed", True, [image] * 2)
+        assert (site.check.state, site.check.excused, site.serving) == ("failed", False, [image] * 2)
     await site.change(labels=LABELS | {"other": "label"})
     await site.w.until(lambda: site.check.state == "failed", 10)
     await site.deploy("v4")
@@ -300,7 +312,14 @@ async def test_a_site_that_has_never_worked_fails_each_check_until_it_answers(si
 
 
 @pytest.mark.parametrize(
-    ("label", "old", "new", "doubtful"), [("on", 200, 400, True), ("on", 404, 404, False), ("/nope", 404, 404, True)]
+    ("label", "old", "new", "doubtful"),
+    [
+        ("on", 200, 400, True),
+        ("on", 200, 301, True),
+        ("on", 302, 302, False),
+        ("on", 404, 404, False),
+        ("/nope", 404, 404, True),
+    ],
 )
 @with_site
 async def test_a_refusal_passes_and_is_named_if_it_is_unexpected(site, label, old, new, doubtful):

@@ -15,6 +15,7 @@ from swarm_agent.model.routing.trials import Tally, TrialFindings, TrialOrder
 HALF_LIFE = 600.0  # seconds after which a past request counts half
 BURST = 2.5  # seconds; an outage of two seconds spans this many between two readings
 FAILURES_PER_GOOD_ANSWER = 3
+NEW_BROKEN_PATHS = 2  # paths that begin to fail in a trial and are excused; more point at the new version
 
 _PATH = re.compile(r"key=(\d+:\w+):(\w+):(?=.* conn_cur=(\d+))(?=.* http_req_cnt=(\d+))(?=.* http_fail_cnt=(\d+))")
 
@@ -66,16 +67,23 @@ class TrialCounts:
 
     def summarize(self, paths: Mapping[str, Tally], now: float) -> TrialFindings:
         """Return the counts. `paths`: the paths with failures, as HAProxy has them now."""
-        credible = 0
-        for path, tally in paths.items():
-            earlier = self._first_paths.get(path, Tally()).failed
-            failed = tally.failed - earlier if tally.failed >= earlier else tally.failed  # a reload empties the table
-            good = max(tally.requests - tally.failed - earlier, 0)  # a path that was failing before has no credit
-            credible += min(failed, FAILURES_PER_GOOD_ANSWER * good + (0 if earlier else 1))
-        self._blamed = max(self._blamed, min(self.new.failed, credible))
+        self._blamed = max(self._blamed, min(self.new.failed, self._count_credible(paths)))
         excused = self.new.failed - self._blamed
         self._find_burst(self.new - Tally(excused, excused), now)
         return TrialFindings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
+
+    def _count_credible(self, paths: Mapping[str, Tally]) -> int:
+        """Return the failures since the trial's start, without those that a crawler may have caused."""
+        credible, unexplained = 0, []
+        for path, tally in paths.items():
+            earlier = self._first_paths.get(path, Tally()).failed
+            failed = tally.failed - earlier if tally.failed >= earlier else tally.failed  # a reload empties the table
+            good = max(tally.requests - tally.failed - earlier, 0)  # earlier failures use up good answers
+            counted = min(failed, FAILURES_PER_GOOD_ANSWER * good + (0 if earlier else 1))
+            credible += counted
+            if not earlier:
+                unexplained.append(failed - counted)
+        return credible + sum(sorted(unexplained)[:-NEW_BROKEN_PATHS])
 
     def _find_burst(self, total: Tally, now: float) -> None:
         self._totals.append((now, total))

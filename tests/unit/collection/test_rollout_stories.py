@@ -174,3 +174,20 @@ def test_a_timeout_during_the_probes_quotes_the_new_task_and_says_that_the_updat
     waiting = make_scene(*tasks, update="updating", check={"State": "checking", "Evidence": "/ answered 503"})
     with pytest.raises(ClientError, match=r"(?s)1 without visitors.*the log of new.*the update goes on"):
         stage.deploy(web=lambda _age: waiting)
+
+
+def fail_as_the_old_version(_age):
+    return make_scene(make_task("new"), update="completed", check=BAD | {"Rechecks": True, "Excused": True})
+
+
+def test_a_version_that_fails_as_the_old_one_did_is_deployed_with_a_warning(stage):
+    assert stage.deploy(web=fail_as_the_old_version).list_doubts() == ["check that service s_web works: / answered 500"]
+
+
+def test_the_old_version_is_no_excuse_after_a_migration_that_may_have_broken_it(stage):
+    with pytest.raises(ClientError, match="does not work: / answered 500"):
+        stage.deploy(
+            {"web": {"migrate": "completed"}},
+            migrate=lambda _age: make_scene(make_task("job", "complete", "complete"), mode="ReplicatedJob"),
+            web=fail_as_the_old_version,
+        )

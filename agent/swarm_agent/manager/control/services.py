@@ -142,7 +142,8 @@ def with_new_spec(service: Service, spec: ServiceSpec, now: str) -> Service:
     """Return the service after a user's update. A version whose answers have not passed their check does not become
     the target of a rollback, and its check begins again."""
     check, state = service.answer_check, update_state(service)
-    is_unproven = check is not None and check.state is not CheckState.PASSED and not state.startswith("rollback")
+    is_accepted = check is None or check.state is CheckState.PASSED or check.excused
+    is_unproven = not is_accepted and not state.startswith("rollback")
     never_worked = check is not None and (check.rechecks or check.never_worked)
     previous, previous_version, status = service.spec, service.spec_version, None
     if is_unproven and state in (UpdatePhase.UPDATING, UpdatePhase.PAUSED) and service.previous_spec is not None:

@@ -2,7 +2,7 @@
 
     checking ──> passed    the update has completed, or the tasks of a new service have answered
              └─> failed    the update's failure action follows
-    failed ────> passed    only with `rechecks`: there was no version to return to, and the tasks answer now
+    failed ────> passed    only with `rechecks`: no better version was known, and the tasks answer now
 
 The store has the state (`Service.answer_check`, `Task.standby`), and the routers have the findings. So a new leader
 continues a trial. A change of the spec ends it (control/services.py). No wait for a router is endless.
@@ -121,8 +121,11 @@ class TrialStep:
             self._note(evidence="some requests have failed or hang; watching longer")
             return False
         probes = verdicts.pick_worst(map(self._judge_task, running))
-        if self._check.never_worked and probes.verdict >= Verdict.NO_WORSE:
-            self._note(state=CheckState.FAILED, evidence=probes.evidence, rechecks=True)
+        if probes.verdict is Verdict.UNKNOWN:
+            return False
+        if probes.verdict >= Verdict.NO_WORSE:
+            excused = not self._check.never_worked
+            self._note(state=CheckState.FAILED, evidence=probes.evidence, rechecks=True, excused=excused)
         else:
             doubtful = max(traffic.verdict, probes.verdict) > Verdict.GOOD
             self._note(state=CheckState.PASSED, evidence=self._describe_success(traffic, probes), doubtful=doubtful)
@@ -175,7 +178,8 @@ class TrialStep:
             return
         verdict, evidence = verdicts.pick_worst(map(self._judge_task, running))
         if verdict <= Verdict.ODD:
-            self._note(state=CheckState.PASSED, evidence=evidence, rechecks=False, doubtful=verdict is Verdict.ODD)
+            doubtful = verdict is Verdict.ODD
+            self._note(state=CheckState.PASSED, evidence=evidence, doubtful=doubtful, rechecks=False, excused=False)
         elif verdict is Verdict.NO_WORSE or verdict >= Verdict.BROKEN:
             self._note(state=CheckState.FAILED, evidence=evidence, rechecks=True)
         elif verdict is Verdict.DOUBTFUL and not self._check.rechecks:

@@ -97,16 +97,19 @@ def _judge_reply(probe: TaskProbe, new: ProbeReply | None, old: ProbeReply | Non
         seen += f" on port {new.port}"
     compared = f"{seen}, and the old version {_describe_reply(old)}" if old is not None else seen
     if not new.failures:
-        is_unexpected = probe.named or new.status == 400 or (old is not None and NO_ANSWER < old.status < 400)
-        return (
-            Judgement(Verdict.ODD, compared) if new.status >= 400 and is_unexpected else Judgement(Verdict.GOOD, seen)
-        )
+        return Judgement(Verdict.ODD, compared) if _is_unexpected(probe, new, old) else Judgement(Verdict.GOOD, seen)
     # A task that does not answer at all is worse than one with a broken page.
     if old is not None and old.failures >= IN_A_ROW and (new.status != NO_ANSWER or old.status == NO_ANSWER):
         return Judgement(Verdict.NO_WORSE, compared)
     if new.failures < IN_A_ROW or new.seconds < (start_seconds if new.status in STARTING else PATIENCE):
         return Judgement(Verdict.DOUBTFUL, f"{seen}; trying again")
     return Judgement(Verdict.BROKEN if old is None else Verdict.WORSE, compared)
+
+
+def _is_unexpected(probe: TaskProbe, new: ProbeReply, old: ProbeReply | None) -> bool:
+    """Return whether a redirect or a refusal may be a mistake, such as a wrong host name or a typo in the label."""
+    has_higher_class = old is not None and not old.failures and new.status // 100 > old.status // 100
+    return has_higher_class or new.status == 400 or (probe.named and new.status >= 400)
 
 
 def _describe_reply(reply: ProbeReply) -> str:

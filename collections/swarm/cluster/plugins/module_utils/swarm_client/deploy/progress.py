@@ -140,6 +140,7 @@ class Watch:
     settled: frozenset[str] = frozenset()
     proven: frozenset[str] | None = None
     earlier_check: Json | None = None
+    is_strict: bool = False  # the failures of the old version excuse nothing
     longest_life: float = 0.0  # the most seconds for which a task was seen running before it failed
     _running_since: dict[str, float] = field(default_factory=dict)
     _ended: dict[str, Any] = field(default_factory=dict)
@@ -171,6 +172,8 @@ class Watch:
                 counts = f"{status.running}/{status.desired} running"
                 return replace(status, state=UP, text=f"{counts}; {evidence or 'checking its answers'}")
             return status if status.state == FAILED else replace(status, text=text)
+        if check.get("Excused") and not self.is_strict:
+            return replace(status, text=text, evidence=evidence)
         if check["State"] == "failed" and is_up and (check.get("Rechecks") or not read(service, "UpdateStatus.State")):
             text = f"it runs, but does not work: {evidence}"
             return replace(status, state=UP, text=text, evidence=evidence, answers_badly=True)

@@ -93,7 +93,7 @@ class Rollout:
         doubts = []
         for short, service in self.services.items():
             evidence, life = self.statuses[short].evidence, self._watches[short].longest_life
-            if evidence and read(service, "AnswerCheck.Doubtful"):
+            if evidence and (read(service, "AnswerCheck.Doubtful") or read(service, "AnswerCheck.Excused")):
                 doubts.append((short, evidence))
             if life > progress.read_watch_seconds(service) and not progress.runs_once(service):
                 doubts.append((short, f"a task failed after {life:.0f} s"))
@@ -139,7 +139,9 @@ class Rollout:
         proven = frozenset(task["ID"] for task in self._state.tasks if task["Status"]["State"] == "running")
         if self._is_resumed and not read(service, "UpdateStatus.State"):
             proven &= self._settled
-        return Watch(short in self._due, self._earlier, self._settled, proven, read(service, "AnswerCheck"))
+        # A migration may itself have broken the old version, and the repetition of a failed run must not succeed.
+        is_strict = bool(self._list_migrations()) if short in self._due else self._is_resumed
+        return Watch(short in self._due, self._earlier, self._settled, proven, read(service, "AnswerCheck"), is_strict)
 
     def _find_settled(self) -> frozenset[str]:
         """Return the tasks whose state is old. The cluster's time costs a request, and matters only if a server has an

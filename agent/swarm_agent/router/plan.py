@@ -16,7 +16,7 @@ from functools import cached_property
 from swarm_agent.model.network.addresses import ip_of, is_ipv4
 from swarm_agent.model.network.rows import HTTP_PORT, EndpointRow, default_port, listeners_of
 from swarm_agent.model.objects import Node
-from swarm_agent.model.routing.route_messages import OwnProxy, RouteTable, TaskListener
+from swarm_agent.model.routing.route_messages import NO_ADDRESS, OwnProxy, RouteTable, TaskListener
 from swarm_agent.model.routing.routes import LEAVING, PORT
 from swarm_agent.model.service.constraints import node_satisfies
 from swarm_agent.network.plan.tables import NetworkTables
@@ -189,7 +189,7 @@ def _routed(
     own = (one.network_id for one in row.addresses if one.network_id != tables.ingress_id)
     if server := _server(owner, row, next(own, None) or tables.ingress_id, (port, protocol), tables):
         return server
-    raise _Unusable("the router has no address on the tasks' network; check that the network has a free one")
+    raise _Unusable(NO_ADDRESS)
 
 
 def _published(proxy: OwnProxy, owner: str, row: EndpointRow, tables: NetworkTables) -> Server | None:

@@ -9,11 +9,12 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.routes.probe import PortAnswer, judge
 from swarm_agent.manager.routes.table import route_table
 from swarm_agent.model.levels import V0_6
-from swarm_agent.model.objects import Cluster, Node, Service
+from swarm_agent.model.objects import Cluster, Network, NetworkAttachment, Node, Service, Task
 from swarm_agent.model.report.host_use import ADDRESS, HostUse
 from swarm_agent.model.routing import router_settings, routes
-from swarm_agent.model.routing.route_messages import RouterNews, RouterReport
+from swarm_agent.model.routing.route_messages import NO_ADDRESS, RouterNews, RouterReport
 from swarm_agent.model.routing.router_state import RouterState
+from swarm_agent.model.specs import NetworkSpec
 from swarm_client.api.errors import ClientError
 from tests.support.pebble import self_signed
 from tests.support.waiting import until
@@ -79,6 +80,21 @@ async def test_one_routers_fault_is_a_warning_and_that_of_all_a_problem(cluster,
     cluster.report = RouterReport(problems={shop.id: "the image exposes several ports"})
     cluster.feed()
     await until(lambda: cluster.route("a.test").problems == ["the image exposes several ports"])
+
+
+async def test_a_router_that_is_about_to_get_its_address_is_awaited(cluster, shop):
+    cluster.report = RouterReport(problems={shop.id: NO_ADDRESS})
+    cluster.feed()
+    await until(lambda: cluster.route("a.test").problems)
+    assert cluster.route("a.test").state == "pending"
+
+    def join_full_network(tx):
+        (task,) = tx.find(Task, service_id=shop.id)
+        network = Network(id="full", spec=NetworkSpec(name="full"))
+        tx.update(replace(task, networks_attachments=[NetworkAttachment(network=network)]))
+
+    await cluster.store.update(join_full_network)
+    assert (cluster.route("a.test").state, cluster.route("a.test").problems) == ("failing", [NO_ADDRESS])
 
 
 async def test_a_new_name_is_not_ready_until_each_serving_router_has_it(cluster, shop):

@@ -6,6 +6,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.allocator.routers import router_network
 from swarm_agent.manager.control.routes import (
     CLOSED,
     NO_ROUTER,
@@ -178,10 +179,19 @@ class RouteFacts:
         for hostname, report in reports.items():
             if problem := report.problems.get(key):
                 hosts_by_problem.setdefault(problem, []).append(hostname)
+        if route_messages.NO_ADDRESS in hosts_by_problem and self._have_addresses(working, service):
+            found.waits.append(_unconfirmed(hosts_by_problem.pop(route_messages.NO_ADDRESS), "networks"))
         everywhere = sum(map(len, hosts_by_problem.values())) == len(reports)
         for problem, hosts in hosts_by_problem.items():
             text = problem if len(hosts) == len(reports) else f"router {', '.join(hosts)}: {problem}"
             found.add(text, fatal=everywhere)
+
+    def _have_addresses(self, routers: list[RouterStatus], service: Service) -> bool:
+        """Return whether the leader has given these routers an address on the networks of the service's tasks."""
+        tasks = filter(is_running, self._view.find(Task, service_id=service.id))
+        networks = set(map(router_network, tasks)) - {""}
+        nodes = (self._view.get(Node, router.node_id) for router in routers)
+        return all(node is not None and networks <= node.attachments.keys() for node in nodes)
 
     def _certificate(self, found: _Findings, host: str) -> CertificateStatus:
         source = source_of(self._view, host, self._settings)

@@ -14,6 +14,9 @@ from swarm_agent.model.message import SessionMessage
 
 from .route_rules import NO_RULES, Pairs, RouteRules
 
+NO_ADDRESS = "the router has no address on the tasks' network; check that the network has a free one"
+"""A problem that a router also reports for a moment when running tasks get their first route."""
+
 
 class TaskListener(Object, frozen=True):
     """A listener of a service's tasks; see DeclaredRoute."""

@@ -89,7 +89,7 @@ async def test_an_outage_during_the_watch_is_not_blamed_on_the_new_version(site)
     await site.w.until(lambda: site.serving == ["v2", "v2"])
     site.versions = {"v1": broken, "v2": broken}
     assert await site.settle() == "completed"
-    assert "the old version now fails too" in site.check.evidence
+    assert site.check.excused
 
 
 @with_site
@@ -381,3 +381,21 @@ async def test_the_new_replicas_spread_over_the_hosts(site, config):
     for image in ("v2", "v3", "v4", "v5"):
         await site.deploy(image)
         assert len({server.node_id for server in site.servers}) == 2
+
+
+@in_each_order
+@pytest.mark.parametrize("status", [500, 502])
+@with_site
+async def test_a_quiet_site_is_probed_until_the_watch_ends(site, config, status):
+    await site.create(config)
+    breaks = now() + 3
+    assert await site.deploy("v2", lambda path: status if now() > breaks else 200) == "rollback_completed"
+
+
+@with_site
+async def test_the_old_version_may_recover_first_from_an_outage_of_both(site):
+    await site.create(AT_ONCE | {"monitor": 30 * 10**9})
+    began = now()
+    site.versions["v1"] = lambda path: 500 if 2 < now() - began < 15 else 200
+    assert await site.deploy("v2", lambda path: 500 if 2 < now() - began < 17 else 200) == "completed"
+    assert site.check.state == "passed"

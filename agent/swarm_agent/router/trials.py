@@ -34,6 +34,7 @@ from .plan import Server, Standby
 from .tallies import RecentPast, TrialCounts, parse_paths
 
 PERIOD = 0.5  # seconds between two counts, and at first between two probes of a failing task
+WATCH_PERIOD = 2.0  # seconds between two probes of a task that answers
 LONGEST_PAUSE = 8.0  # seconds between the probes of a task that has been failing for long
 AT_ONCE = 16  # probes of one trial
 USER_AGENT = "swarm-answer-check"
@@ -113,7 +114,7 @@ class _TrialRun:
     def has_passed(self, task_id: str) -> bool:
         """Return whether a new task has answered all probes of this router."""
         replies = self._replies.get(task_id, {}).values()
-        return len(replies) == len(self.trial.probes) and not any(reply.failures for reply in replies)
+        return len(replies) == len(self.trial.probes) and all(reply.has_passed for reply in replies)
 
     def advance(self, servers: Mapping[str, Sequence[Server]]) -> None:
         """Start the work that these servers make possible. `servers`: those of each listener, by its key."""
@@ -140,20 +141,24 @@ class _TrialRun:
             return await request_status(server, self.trial.probes[index])
 
     async def _probe_new(self, index: int, server: Server) -> None:
-        """Probe a task until it answers or is gone. Each failure is reported with a later answer of the old version."""
-        began, failures = _now(), 0
+        """Probe a task until it answers and the watch is over. Each failure is reported with a later answer of the old
+        version, and its time does not count while that version fails too."""
+        began = blamed_since = _now()
+        failures, has_passed = 0, False
         while server in self._find(index, self.trial.new):
             status = await self._request(index, server)
             failures = failures + 1 if is_failure(status) else 0
-            if failures:
-                await self._probe_old(index)
-            lasted = _now() - began
-            reply = ProbeReply(index, status, failures, int(lasted), server.port)
+            has_passed = has_passed or not failures
+            old_failures = await self._probe_old(index) if failures else 0
+            if failures <= 1 or (old_failures >= IN_A_ROW and status != NO_ANSWER):
+                blamed_since = _now()
+            reply = ProbeReply(index, status, failures, int(_now() - blamed_since), server.port, has_passed)
             self._replies.setdefault(server.task_id, {})[index] = reply
             self._changed()
-            if not failures:
+            if not failures and not self.trial.counts:
                 return
-            await asyncio.sleep(min(max(PERIOD, lasted / 100), LONGEST_PAUSE))
+            pause = max(PERIOD if failures else WATCH_PERIOD, (_now() - began) / 100)
+            await asyncio.sleep(min(pause, LONGEST_PAUSE))
 
     async def _survey_old(self, index: int) -> None:
         """Find out whether the old version works, before a stop-first update stops it."""

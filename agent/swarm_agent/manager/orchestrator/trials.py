@@ -117,13 +117,13 @@ class TrialStep:
             return False
         if None in self._by_router and not self._has_waited(began):
             return False
-        if traffic.verdict is Verdict.DOUBTFUL and not plan.is_due(watched_until + LONGER_WATCH):
+        probes = verdicts.pick_worst(map(self._judge_task, running))
+        if Verdict.DOUBTFUL in (traffic.verdict, probes.verdict) and not plan.is_due(watched_until + LONGER_WATCH):
             self._note(evidence="some requests have failed or hang; watching longer")
             return False
-        probes = verdicts.pick_worst(map(self._judge_task, running))
         if probes.verdict is Verdict.UNKNOWN:
             return False
-        if probes.verdict >= Verdict.NO_WORSE:
+        if probes.verdict is Verdict.NO_WORSE:
             excused = not self._check.never_worked
             self._note(state=CheckState.FAILED, evidence=probes.evidence, rechecks=True, excused=excused)
         else:
@@ -153,9 +153,10 @@ class TrialStep:
     def _judge_update(self, new: list[Task], old: list[Task]) -> str:
         plan = self._plan
         running = list(filter(is_running, new))
-        held = {task.id: self._judge_task(task) for task in running if task.standby}
+        judged = {task.id: self._judge_task(task) for task in running}
+        held = {task.id: judged[task.id] for task in running if task.standby}
         probes = verdicts.pick_worst(held.values())
-        worst = verdicts.pick_worst([probes, verdicts.judge_traffic(self._findings)])
+        worst = verdicts.pick_worst([*judged.values(), verdicts.judge_traffic(self._findings)])
         if worst.verdict >= Verdict.BROKEN:
             can_return = worst.verdict is Verdict.WORSE or any(map(is_running, old))
             self._note(state=CheckState.FAILED, evidence=worst.evidence, rechecks=not can_return)

@@ -15,8 +15,9 @@ from swarm_client.rules.words import counted
 
 PATIENCE = 5
 """Seconds for which a new task may answer its probe with an error."""
-STARTING = (NO_ANSWER, 502, 503, 504)
-"""What a server answers while its application starts. It gets the service's time to start."""
+STARTING = (502, 503, 504)
+"""What a server answers while its application starts. It gets the service's time to start, and so does a task without
+an answer, whose host may be at fault."""
 
 MIN_FAILED = 5
 MIN_SHARE = 0.03
@@ -101,7 +102,8 @@ def _judge_reply(probe: TaskProbe, new: ProbeReply | None, old: ProbeReply | Non
     # A task that does not answer at all is worse than one with a broken page.
     if old is not None and old.failures >= IN_A_ROW and (new.status != NO_ANSWER or old.status == NO_ANSWER):
         return Judgement(Verdict.NO_WORSE, compared)
-    if new.failures < IN_A_ROW or new.seconds < (start_seconds if new.status in STARTING else PATIENCE):
+    may_recover = new.status == NO_ANSWER or (new.status in STARTING and not new.has_passed)
+    if new.failures < IN_A_ROW or new.seconds < (start_seconds if may_recover else PATIENCE):
         return Judgement(Verdict.DOUBTFUL, f"{seen}; trying again")
     return Judgement(Verdict.BROKEN if old is None else Verdict.WORSE, compared)
 
@@ -157,7 +159,7 @@ def _exceeds(new: Tally, old: Tally) -> bool:
 
 def _only_old_fails_probe(findings: TrialFindings) -> bool:
     """Return whether the old version fails a probe that the new one has passed, as after a migration."""
-    passed = {reply.probe for replies in findings.replies.values() for reply in replies if not reply.failures}
+    passed = {reply.probe for replies in findings.replies.values() for reply in replies if reply.has_passed}
     return any(reply.failures and reply.status != NO_ANSWER and reply.probe in passed for reply in findings.old_replies)
 
 

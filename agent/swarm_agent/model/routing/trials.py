@@ -41,7 +41,8 @@ class TaskProbe(Object, frozen=True):
 
 
 class TrialOrder(Object, frozen=True):
-    """The order to probe the `new` tasks of a service. `counts`: the visitors' requests are to be counted too."""
+    """The order to probe the `new` tasks of a service. With `counts`, the router also counts the visitors' requests,
+    and repeats the probes that have passed."""
 
     id: str
     service_id: str
@@ -59,6 +60,7 @@ class ProbeReply(Object, frozen=True):
     failures: Count = 0
     seconds: Count = 0
     port: Count = 0
+    has_passed: bool = False  # now or earlier
 
 
 class Tally(Object, frozen=True):

@@ -399,3 +399,13 @@ async def test_the_old_version_may_recover_first_from_an_outage_of_both(site):
     site.versions["v1"] = lambda path: 500 if 2 < now() - began < 15 else 200
     assert await site.deploy("v2", lambda path: 500 if 2 < now() - began < 17 else 200) == "completed"
     assert site.check.state == "passed"
+
+
+@with_site
+async def test_a_version_that_fails_most_requests_is_doubtful_even_if_the_old_one_failed_many(site):
+    site.versions["v1"] = lambda path: 500 if path == "/a" else 200
+    await site.create(AT_ONCE)
+    site.invite(30, ["/a", "/b"])
+    await asyncio.sleep(10)
+    assert await site.deploy("v2", lambda path: 200 if path == "/" else 500) == "completed"
+    assert site.check.doubtful

@@ -23,6 +23,7 @@ MIN_FAILED = 5
 MIN_SHARE = 0.03
 MIN_FACTOR = 3  # of the new version's share of failures over the old version's
 MIN_SILENT_SHARE = 0.5  # of requests without an answer; long polls and impatient visitors cause some
+WARNING_SHARE = 0.5  # of failed requests; it causes a warning, whatever the old version did
 MAX_CHANCE = 0.001
 ASSUMED = Tally(requests=300)
 """The past of an old version that had fewer requests, and failed none of them."""
@@ -142,7 +143,8 @@ def _judge_failures(findings: TrialFindings) -> Judgement:
     old = findings.before + findings.old
     evidence = _describe_traffic(findings.new, excused, old)
     if not _exceeds(new, old):
-        is_odd = findings.new.failed >= MIN_FAILED and _exceeds(findings.new, old)
+        is_high = findings.new.share >= WARNING_SHARE or _exceeds(findings.new, old)
+        is_odd = findings.new.failed >= MIN_FAILED and is_high
         return Judgement(Verdict.ODD if is_odd else Verdict.GOOD, evidence)
     has_begun_to_fail = findings.old.failed >= IN_A_ROW and new.share < MIN_FACTOR * findings.old.share
     if has_begun_to_fail or _only_old_fails_probe(findings):

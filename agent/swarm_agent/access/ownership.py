@@ -7,7 +7,7 @@ shop_x_db is shop's only while there is no stack shop_x.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -18,7 +18,7 @@ from swarm_agent.model.kinds import Kind
 from swarm_agent.model.network.rows import ROUTER_PORTS
 from swarm_agent.model.objects import Config, Network, Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.runs import RUN_STACK
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import ContainerSpec, Mount, ServiceSpec
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
@@ -33,11 +33,6 @@ _SERVICE_NAME = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 _CHOSEN = re.compile(r"\{\{\s*\.(?:Task\.(?:Slot|ID|Name)|Service\.ID|Node\.(?:ID|Hostname))\s*\}\}")
 _SLOT_OR_ID = "(?:[0-9]+|[a-z0-9]{25})"
 _MOST_CHOSEN = 2  # more would make a pattern slow
-
-
-def stack_in(labels: Mapping[str, str]) -> str:
-    """The stack of a service or a run with these labels."""
-    return labels.get(STACK, labels.get(RUN_STACK, ""))
 
 
 def _labelled(_reader: Reader, obj: Network | Secret | Config) -> str:

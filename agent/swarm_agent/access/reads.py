@@ -20,9 +20,11 @@ from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, No
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.routing.certificates import Certificate, Issuers
 from swarm_agent.model.routing.router_state import RouterState
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import CAConfig, TaskDefaults
 from swarm_agent.model.stack.access import AccessKey, Grant
 from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
+from swarm_agent.model.stack.logs import LogPurge
 from swarm_agent.model.stack.variables import Variable
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.model.volume.volume_messages import VolumeReport
@@ -35,7 +37,7 @@ from swarm_client.rules.label_table import TABLE
 
 from . import values
 from .fields import privileges
-from .ownership import OF_STACKS, Owners, VolumeNames, stack_in, stack_of, volume_mounts
+from .ownership import OF_STACKS, Owners, VolumeNames, stack_of, volume_mounts
 from .references import SHADOWED
 
 _PRIVATE_SETTINGS = (
@@ -218,6 +220,7 @@ SHOWN: dict[Kind, Callable[[Scope, Any], Any]] = {
     Offsite: _hidden,
     AlertReceiver: _hidden,
     AccessKey: _hidden,
+    LogPurge: _hidden,
 }
 
 

@@ -7,9 +7,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from swarm_agent.manager import history
-from swarm_agent.manager.control import secrets
+from swarm_agent.manager import history, log_purges
+from swarm_agent.manager.control import levels, secrets
 from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.levels import V0_8
 from swarm_agent.model.stack.deployments import (
     Beginning,
     Deployment,
@@ -20,6 +21,7 @@ from swarm_agent.model.stack.deployments import (
     Revival,
 )
 from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
 
 from .context import Context
 from .message import EMPTY, Response, json_response
@@ -72,7 +74,18 @@ async def _finish(store: Store, id_: str, result: DeploymentResult) -> Deploymen
 
 
 async def forget(context: Context) -> Response:
-    await context.store.update(partial(history.forget, stack=_stack(context)))
+    await context.store.update(partial(_forget_stack, stack=_stack(context)))
+    return EMPTY
+
+
+def _forget_stack(tx: Tx, stack: str) -> None:
+    history.forget(tx, stack)
+    if levels.current(tx) >= V0_8:
+        log_purges.order_purge(tx, stack, RNG, forgotten=True)
+
+
+async def purge_logs(context: Context) -> Response:
+    await context.store.update(partial(log_purges.order_purge, stack=_stack(context), rng=RNG))
     return EMPTY
 
 

@@ -16,6 +16,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
+from . import log_purges
 from .allocator.core import Allocator
 from .backups import orders as backup_orders
 from .backups.loop import BackupLoop
@@ -57,6 +58,7 @@ FEEDS: list[Feed] = [
     backup_orders.FEED,
     proof_orders.FEED,
     image_loop.FEED,
+    log_purges.FEED,
 ]
 """What the hosts get besides Welcome and Assignments."""
 

@@ -22,6 +22,7 @@ from .service.depends_on import STACK
 from .service.runs import is_run
 from .stack.access import AccessKey
 from .stack.deployments import Deployment, KeptService, Retired
+from .stack.logs import LogPurge
 from .stack.variables import Variable
 from .volume.volume_labels import mounts_of
 from .volume.volumes import HostVolumes, Volume
@@ -142,6 +143,7 @@ KINDS: dict[Kind, Traits] = {
     AlertReceiver: Traits(listed=False),
     AccessKey: Traits(indexes={NAME: lambda key: _key(key.name.lower())}, listed=False),
     Variable: Traits(indexes={"stack": lambda variable: (variable.stack,)}, listed=False),
+    LogPurge: Traits(listed=False),
     Certificate: Traits(),
     Issuers: Traits(listed=False),
     RouterState: Traits(listed=False),

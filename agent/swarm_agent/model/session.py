@@ -23,6 +23,7 @@ from .report.encryption_stages import EncryptionStage
 from .report.host_use import HostUse
 from .routing.route_messages import RouterNews, Routes
 from .routing.trials import TrialOrders, TrialReport
+from .stack.logs import LogOrders
 from .volume.volume_messages import NeededImage, VolumeOrders, VolumeReport
 
 T = TypeVar("T")
@@ -229,6 +230,7 @@ ToNode = (
     | ProofOrders
     | ImageOrders
     | TrialOrders
+    | LogOrders
 )
 
 encode_message = msgspec.msgpack.Encoder().encode

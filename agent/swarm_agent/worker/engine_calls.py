@@ -75,8 +75,14 @@ class EndpointSettings(_Reply, frozen=True):
         return tuple(filter(None, (self.ip_address, given)))
 
 
+class LogConfig(_Reply, frozen=True):
+    type: str = ""
+    config: dict[str, str] | None = None
+
+
 class HostConfig(_Reply, frozen=True):
     dns: list[str] | None = None
+    log_config: LogConfig = LogConfig()
 
 
 class NetworkSettings(_Reply, frozen=True):
@@ -96,6 +102,7 @@ class Container(_Reply, frozen=True):
     resolv_conf_path: str = ""  # the host file that is mounted as the container's /etc/resolv.conf
     network_settings: NetworkSettings = NetworkSettings()
     created: str = ""
+    log_path: str = ""  # with the driver json-file, once the container has started
 
     @property
     def endpoints(self) -> list[EndpointSettings]:

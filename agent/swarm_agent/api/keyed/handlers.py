@@ -67,6 +67,7 @@ HANDLERS: dict[Call, KeyedHandler] = {
     ("POST", "/networks/create"): _create_network,
     ("GET", "/services/{id}/logs"): partial(tasks.open_logs, Service),
     ("GET", "/tasks/{id}/logs"): partial(tasks.open_logs, Task),
+    ("GET", "/swarm-agent/v1/logs"): tasks.search_logs,
     ("GET", "/containers/{id}/json"): tasks.inspect,
     ("POST", "/containers/{id}/attach"): tasks.attach,
     ("POST", "/containers/{id}/exec"): tasks.create_exec,

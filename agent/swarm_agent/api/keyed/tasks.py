@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.access.calls import administrators_only
-from swarm_agent.api import logs
+from swarm_agent.access.calls import administrators_only, require_stack
+from swarm_agent.api import log_search, logs
 from swarm_agent.api.engine_queries import engine_of
 from swarm_agent.api.message import Response, Stream, Upgrade, json_response
 from swarm_agent.api.remote import by_full_name, by_short_name
@@ -57,6 +57,12 @@ async def open_logs(kind: type[Service] | type[Task], context: KeyedContext) -> 
     if context.request.flag("details") and context.key.grant.role != "deploy":
         raise Forbidden("the details of a log need the role deploy, because they can hold the values of variables")
     return await logs.open_logs(kind, replace(context, term=subject.id))
+
+
+async def search_logs(context: KeyedContext) -> Stream:
+    """Search one of the key's stacks. Hosts file logs by stack, so this also holds for a service that is gone."""
+    require_stack(context.key, log_search.read_query(context.request).stack)
+    return await log_search.search_all_hosts(context)
 
 
 async def find_task(context: KeyedContext, term: str) -> Task:

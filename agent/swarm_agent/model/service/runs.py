@@ -10,8 +10,12 @@ client stays silent, unless the run is detached and its task still runs.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from swarm_agent.model.base import Object
 from swarm_agent.model.objects import Service
+
+from .depends_on import STACK
 
 RUN_OF = "swarm.run.of"
 """A label of the job: the name of its service."""
@@ -35,6 +39,11 @@ class RunRequest(Object, frozen=True):
     stdin: bool = False
     detach: bool = False
     share_volumes: bool = False  # it may write beside the service's task
+
+
+def stack_in(labels: Mapping[str, str]) -> str:
+    """The stack of a service or a run with these labels."""
+    return labels.get(STACK, labels.get(RUN_STACK, ""))
 
 
 def is_run(service: Service) -> bool:

@@ -1,0 +1,228 @@
+"""The search of kept logs: a manager asks all hosts, and merges their answers. model/stack/logs.py has the format."""
+
+from __future__ import annotations
+
+import asyncio
+import bisect
+import contextlib
+import itertools
+import re
+import time
+from collections.abc import AsyncGenerator, Iterator
+from functools import partial
+from operator import itemgetter
+
+import msgspec
+
+from swarm_agent.background import end
+from swarm_agent.engine import EngineGone, EngineHttp
+from swarm_agent.model import levels
+from swarm_agent.model.errors import BadRequest, ClusterError
+from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.service.runs import stack_in
+from swarm_agent.model.stack.logs import (
+    LONGEST_LINE,
+    LONGEST_PATTERN,
+    MOST_LIMIT,
+    LogNotice,
+    LogPurge,
+    LogQuery,
+    NoticeKind,
+)
+from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.node.cluster_node import ClusterNode
+from swarm_agent.store.view import Reader
+
+from .context import LocalContext
+from .message import Request, Stream
+
+JSON_LINES = "application/x-ndjson"
+SILENCE = 30.0  # seconds without a byte from a host; one that searches sends empty lines
+LONGEST_ENCODED = 7 * LONGEST_LINE  # JSON needs up to six bytes for a character
+PURGE_IS_NEWS = 7 * 24 * 3600 * SECOND
+
+_LINE_START = b'{"Time":"'
+_time_of = itemgetter(slice(len(_LINE_START), len(_LINE_START) + len("2026-01-31T14:00:00.000000000")))
+
+
+def read_query(request: Request, *also: str) -> LogQuery:
+    """Parse a search's parameters. `also` names further ones that the caller reads. Raises BadRequest."""
+    given = request.query
+    if unknown := sorted(given.keys() - {*LogQuery.__struct_fields__, *also}):
+        raise BadRequest(f"a search of logs has no parameter {unknown[0][:40]!r}")
+    if "stack" not in given:
+        raise BadRequest("name the stack with ?stack=NAME; it is empty for the services without a stack")
+    query = LogQuery(
+        stack=given["stack"],
+        services=tuple(filter(None, given.get("services", "").split(","))),
+        tasks=tuple(filter(None, given.get("tasks", "").split(","))),
+        slot=_read_number(request, "slot"),
+        since=_read_time(request, "since"),
+        until=_read_time(request, "until"),
+        grep=given.get("grep", ""),
+        tail=None if given.get("tail", "all") == "all" else _read_number(request, "tail"),
+        limit=_read_number(request, "limit"),
+        requests=request.flag("requests"),
+    )
+    if len(query.grep) > LONGEST_PATTERN:
+        raise BadRequest(f"a pattern may have up to {LONGEST_PATTERN} characters")
+    if query.limit > MOST_LIMIT:
+        raise BadRequest(f"limit may be up to {MOST_LIMIT}")
+    return query
+
+
+def _read_number(request: Request, name: str) -> int:
+    text = request.query.get(name, "0")
+    if not re.fullmatch("[0-9]{1,18}", text):
+        raise BadRequest(f"{name} must be a number, not {text[:40]!r}")
+    return int(text)
+
+
+def _read_time(request: Request, name: str) -> int:
+    text = request.query.get(name, "0")
+    if not (parts := re.fullmatch(r"([0-9]{1,11})(?:\.([0-9]{1,9}))?", text)):
+        raise BadRequest(f"{name} must be seconds since 1970, not {text[:40]!r}")
+    return int(parts[1]) * SECOND + int((parts[2] or "").ljust(9, "0"))
+
+
+async def search_this_host(context: LocalContext) -> Stream:
+    """Search this host's logs. The request names the stack's last purge, whose order may still be on its way."""
+    query, logs = read_query(context.request, "purge"), context.node.require_membership().workload.logs
+    return Stream(logs.search(query, context.request.query.get("purge", "")), JSON_LINES)
+
+
+async def search_all_hosts(context: LocalContext) -> Stream:
+    """Search the cluster's logs. Raises ClusterError."""
+    query, view = read_query(context.request), await context.node.manager().store.read()
+    from swarm_agent.manager.control.levels import require  # workers do not need the managers' code
+
+    require(view, levels.V0_8, "the search of logs")
+    purge = view.get(LogPurge, query.stack)
+    parameters = {**context.request.query, "purge": purge.token if purge else ""}
+    answers = [HostAnswer(node, _ask_host(context.node, node, parameters)) for node in view.all(Node)]
+    tasks = [task for task in view.all(Task) if _is_asked_for(task, query)]
+    return Stream(merge_answers(answers, tasks, list(_note_purge(view, query))), JSON_LINES)
+
+
+def _is_asked_for(task: Task, query: LogQuery) -> bool:
+    if query.requests or not task.container_id or query.slot not in (0, task.slot):
+        return False
+    is_named = task.service_name in (query.services or [task.service_name]) and task.id in (query.tasks or [task.id])
+    return is_named and stack_in(task.service_labels) == query.stack
+
+
+def _note_purge(view: Reader, query: LogQuery) -> Iterator[LogNotice]:
+    purge = view.get(LogPurge, query.stack)
+    if purge is None or purge.forgotten:
+        return
+    if parse_rfc3339(purge.updated_at) > (query.since or time.time_ns() - PURGE_IS_NEWS):
+        yield LogNotice(NoticeKind.GAP, f"an administrator purged the lines before {purge.updated_at[:19]}Z")
+
+
+async def _ask_host(manager: ClusterNode, node: Node, parameters: dict[str, str]) -> AsyncGenerator[bytes, None]:
+    if node.status.state == "down":
+        raise ClusterError("it is down")
+    async with (
+        EngineHttp(f"node {node.id}", partial(manager.connect_engine, node.id, agent=True)) as agent,
+        agent.stream("GET", "/swarm-agent/v1/logs/host", parameters) as body,
+    ):
+        async for chunk in body.iter_any():
+            yield chunk
+
+
+class HostAnswer:
+    """One host's answer, read a chunk at a time. `lines` are encoded LogLines that wait for their turn."""
+
+    def __init__(self, node: Node, chunks: AsyncGenerator[bytes, None]) -> None:
+        self.node_id, self.name, self.chunks = node.id, node.description.hostname or node.id, chunks
+        self.sources: LogNotice | None = None
+        self.lines: list[bytes] = []
+        self.notices: list[LogNotice] = []
+        self.is_over = False
+        self._rest = bytearray()
+        self._line_end = b',"Host":' + msgspec.json.encode(self.name) + b"}\n"
+
+    async def read_chunk(self) -> None:
+        try:
+            async with asyncio.timeout(SILENCE):
+                chunk = await anext(self.chunks)
+            self._add_chunk(chunk)
+        except StopAsyncIteration:
+            self.is_over = True
+        except (TimeoutError, EngineGone):
+            self._give_up("its agent does not answer")
+        except ClusterError as error:
+            self._give_up("its agent does not answer" if self.node_id in error.cause else error.cause)
+        except (msgspec.MsgspecError, ValueError):
+            self._give_up("its answer is invalid")
+
+    def _add_chunk(self, chunk: bytes) -> None:
+        self._rest += chunk
+        if len(self._rest) > LONGEST_ENCODED:
+            raise ValueError("a line is too long")
+        if b"\n" not in chunk:
+            return
+        *whole, rest = bytes(self._rest).split(b"\n")
+        self._rest = bytearray(rest)
+        for line in filter(None, whole):
+            if line.startswith(_LINE_START) and self.sources is not None:
+                self.lines.append(line[:-1] + self._line_end)
+            elif (notice := msgspec.json.decode(line, type=LogNotice)).notice is NoticeKind.SOURCES:
+                self.sources = notice
+            else:
+                self.notices.append(LogNotice(notice.notice, f"{self.name}: {notice.text}", self.name))
+
+    def _give_up(self, reason: str) -> None:
+        self.is_over = True
+        text = f"the logs of host {self.name} are {'incomplete' if self.sources else 'missing'}: {reason}"
+        self.notices.append(LogNotice(NoticeKind.UNREACHABLE, text, self.name))
+
+    def take_lines(self, until: bytes) -> list[bytes]:
+        """Remove and return the lines up to a time. All go if the last is due, since a clock may have gone back."""
+        is_due = _time_of(self.lines[-1]) <= until
+        count = len(self.lines) if is_due else bisect.bisect_right(self.lines, until, key=_time_of)
+        taken, self.lines = self.lines[:count], self.lines[count:]
+        return taken
+
+
+async def merge_answers(
+    answers: list[HostAnswer], tasks: list[Task], notices: list[LogNotice]
+) -> AsyncGenerator[bytes, None]:
+    """Yield the hosts' lines in the order of time. It holds about one chunk of each host."""
+    async with contextlib.AsyncExitStack() as closing:
+        for answer in answers:
+            closing.push_async_callback(answer.chunks.aclose)
+        while silent := [it for it in answers if not (it.sources or it.notices or it.is_over)]:
+            await _read_chunks(silent)
+        yield _encode([_combine_sources(answers, tasks), *notices])
+        while answers:
+            await _read_chunks([it for it in answers if not it.lines and not it.is_over])
+            for answer in answers:
+                yield _encode(answer.notices)
+                answer.notices.clear()
+            answers = [it for it in answers if it.lines or not it.is_over]
+            if answers and all(it.lines for it in answers):
+                until = min(_time_of(it.lines[-1]) for it in answers)
+                due = itertools.chain.from_iterable(it.take_lines(until) for it in answers)
+                yield b"".join(sorted(due, key=_time_of))
+            else:
+                yield b"\n"
+
+
+async def _read_chunks(answers: list[HostAnswer]) -> None:
+    reading = [asyncio.create_task(answer.read_chunk()) for answer in answers]
+    try:
+        await asyncio.gather(*reading)
+    finally:
+        await end(*reading)
+
+
+def _combine_sources(answers: list[HostAnswer], tasks: list[Task]) -> LogNotice:
+    kept = {it.node_id: set(it.sources.kept) for it in answers if it.sources}
+    services = {name for it in answers if it.sources for name in it.sources.services}
+    unkept = [task.id for task in tasks if task.node_id in kept and task.id not in kept[task.node_id]]
+    return LogNotice(NoticeKind.SOURCES, services=sorted(services), unkept=unkept)
+
+
+def _encode(notices: list[LogNotice]) -> bytes:
+    return msgspec.json.Encoder().encode_lines(notices)

@@ -16,6 +16,8 @@ import pytest
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
 from ansible_collections.swarm.lab.plugins.module_utils.releases import NEWEST, OLDEST
 
+from swarm_client.api.client import Client
+from swarm_client.resources.logs import Search, purge_logs
 from tests.support.clusterkit import BRIEFLY, cluster, http, running
 from tests.support.labkit import Host, Lab, run
 from tests.support.playbooks import play
@@ -237,6 +239,35 @@ def test_exec_and_logs_work_from_the_manager(lab: Lab, first: Host) -> None:
     )
     eventually(lambda: first.docker("service logs --raw said").lines == ["hi"] * 3)
     first.docker("service rm said")
+
+
+@pytest.mark.row("exec and logs")
+def test_logs_outlive_their_rotation_and_their_service(first: Host) -> None:
+    client = Client(first.socket())
+    script = "for i in $(seq 0 7); do sleep 1; seq $((i*1000+1)) $((i+1))000; done; printf '%100000s\\n' x; sleep 1d"
+    lines = [*map(str, range(1, 8001)), "x".rjust(100_000)]
+    limits = {"three": ("max-file=3",), "packed": ("max-file=3", "compress=true"), "one": ()}
+    for name, options in limits.items():
+        logging = ["--log-driver=json-file", *(f"--log-opt={option}" for option in ("max-size=100k", *options))]
+        labels = "--label=com.docker.stack.namespace=kept"
+        first.docker("service", "create", "-d", f"--name={name}", labels, *logging, "alpine", "sh", "-c", script)
+
+    def read(name: str) -> tuple[list[str], list[str]]:
+        search = Search(client, "kept", services=name)
+        return [line.text for line in search.read_lines()], [notice.text for notice in search.notices]
+
+    eventually(lambda: all("".join(read(name)[0]).endswith("x") for name in limits), timeout=90, every=2)
+    first.docker("service rm packed one")
+    assert read("three") == read("packed") == (lines, [])
+    found, notices = read("one")
+    assert found == lines or "max-file" in notices[0]
+
+    purge_logs(client, "kept")
+    first.docker("exec", "three.1", "sh", "-c", "echo later >/proc/1/fd/1")
+    eventually(lambda: read("")[0] == ["later"])
+    for tail in ("all", "3"):
+        assert first.docker("service", "logs", "--raw", "--tail", tail, "three").lines == ["later"]
+    first.docker("service rm three")
 
 
 @pytest.mark.row("flushed firewall")

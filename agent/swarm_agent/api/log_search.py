@@ -17,8 +17,8 @@ import msgspec
 from swarm_agent.background import end
 from swarm_agent.engine import EngineGone, EngineHttp
 from swarm_agent.model import levels
-from swarm_agent.model.errors import BadRequest, ClusterError
-from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.errors import NOT_IN_SWARM, BadRequest, ClusterError, Unavailable
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.stack.logs import (
     LONGEST_LINE,
@@ -87,7 +87,9 @@ def _read_time(request: Request, name: str) -> int:
 
 async def search_this_host(context: LocalContext) -> Stream:
     """Search this host's logs. The request names the stack's last purge, whose order may still be on its way."""
-    query, logs = read_query(context.request, "purge"), context.node.require_membership().workload.logs
+    query, logs = read_query(context.request, "purge"), context.node.logs
+    if logs is None:
+        raise Unavailable(NOT_IN_SWARM)
     return Stream(logs.search(query, context.request.query.get("purge", "")), JSON_LINES)
 
 
@@ -100,15 +102,16 @@ async def search_all_hosts(context: LocalContext) -> Stream:
     purge = view.get(LogPurge, query.stack)
     parameters = {**context.request.query, "purge": purge.token if purge else ""}
     answers = [HostAnswer(node, _ask_host(context.node, node, parameters)) for node in view.all(Node)]
-    tasks = [task for task in view.all(Task) if _is_asked_for(task, query)]
+    tasks = [] if query.requests else list(_list_tasks(view, query))
     return Stream(merge_answers(answers, tasks, list(_note_purge(view, query))), JSON_LINES)
 
 
-def _is_asked_for(task: Task, query: LogQuery) -> bool:
-    if query.requests or not task.container_id or query.slot not in (0, task.slot):
-        return False
-    is_named = task.service_name in (query.services or [task.service_name]) and task.id in (query.tasks or [task.id])
-    return is_named and stack_in(task.service_labels) == query.stack
+def _list_tasks(view: Reader, query: LogQuery) -> Iterator[Task]:
+    """Yield the tasks that a query is about, and that have had a container."""
+    for service in view.all(Service):
+        if stack_in(service.spec.labels) == query.stack and (not query.services or service.spec.name in query.services):
+            tasks = view.find(Task, service_id=service.id)
+            yield from (task for task in tasks if task.container_id and query.selects_task(task.slot, task.id))
 
 
 def _note_purge(view: Reader, query: LogQuery) -> Iterator[LogNotice]:
@@ -220,7 +223,7 @@ async def _read_chunks(answers: list[HostAnswer]) -> None:
 def _combine_sources(answers: list[HostAnswer], tasks: list[Task]) -> LogNotice:
     kept = {it.node_id: set(it.sources.kept) for it in answers if it.sources}
     services = {name for it in answers if it.sources for name in it.sources.services}
-    unkept = [task.id for task in tasks if task.node_id in kept and task.id not in kept[task.node_id]]
+    unkept = [task.id for task in tasks if task.id not in kept.get(task.node_id, ())]
     return LogNotice(NoticeKind.SOURCES, services=sorted(services), unkept=unkept)
 
 

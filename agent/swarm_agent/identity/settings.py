@@ -40,6 +40,8 @@ class Settings:
     metrics_addr: str = ""  # HOST:PORT for GET /metrics, e.g. 127.0.0.1:9323; empty: only on the API socket
     balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)
     unused_image_days: int = 7  # days until unused images that the cluster brought are removed
+    log_days: int = 7  # days for which the host keeps the logs of tasks and the router's failed requests
+    log_megabytes: int = 1000  # disk space for those logs, after compression
     log_level: str = "info"  # the least important kind of line that the agent logs
 
 
@@ -77,6 +79,8 @@ RULES: dict[str, Rule] = {
     "metrics_addr": (lambda text: not text or split_metrics_addr(text), "HOST:PORT, such as 127.0.0.1:9323, or empty"),
     "balancer": (lambda text: text in BALANCERS, f"one of {', '.join(BALANCERS)}"),
     "unused_image_days": (lambda days: 0 <= days <= MOST_DAYS, f"a number of days from 0 to {MOST_DAYS}"),
+    "log_days": (lambda days: 0 <= days <= MOST_DAYS, f"a number of days from 0 to {MOST_DAYS}"),
+    "log_megabytes": (lambda size: size > 0, "a number of megabytes above 0"),
     "log_level": (lambda text: text.lower() in LOG_LEVELS + OTHER_LOG_LEVELS, f"one of {', '.join(LOG_LEVELS)}"),
 }
 DISTINCT = (("socket", "engine_socket"), ("gossip_port", "management_port"), ("gossip_port", "dns_port"),

@@ -14,14 +14,12 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from .control import levels
-from .control.names import validate_object_name
 from .feeds import Feed
 
 
 def order_purge(tx: Tx, stack: str, rng: random.Random, *, forgotten: bool = False) -> None:
-    """Store a new purge of a stack's logs. Raises InvalidArgument, FailedPrecondition."""
+    """Store a new purge of a stack's logs. Raises FailedPrecondition."""
     levels.require(tx, V0_8, "the purge of logs")
-    validate_object_name(stack)
     if earlier := tx.get(LogPurge, stack):
         tx.update(replace(earlier, token=new_id(rng), forgotten=forgotten))
         return

@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Mapping
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.identity import addresses
 from swarm_agent.images.upkeep import ImageUpkeep
+from swarm_agent.logs.host import HostLogs
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.objects import Fault
@@ -71,6 +72,11 @@ class ClusterNode(Lifecycle):
     def image_upkeep(self) -> ImageUpkeep | None:
         """What looks after this host's images; None outside a cluster."""
         return self.membership.workload.upkeep if self.membership is not None else None
+
+    @property
+    def logs(self) -> HostLogs | None:
+        """The logs that this host keeps; None outside a cluster."""
+        return self.membership.workload.logs if self.membership is not None else None
 
     async def connect_engine(self, node_id: str, *, agent: bool = False) -> socket.socket:
         """A connection to the engine (or agent) of any node of the cluster, from a manager. Raises Unavailable."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from pathlib import Path
 from typing import Any, NoReturn
 
 from swarm_agent.backups import sync_protocol
@@ -17,14 +18,17 @@ from swarm_agent.identity.state import SavedState
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.images.upkeep import ImageUpkeep
+from swarm_agent.logs.host import HostLogs
 from swarm_agent.model.backup.backup_messages import BackupOrders
 from swarm_agent.model.backup.proof_messages import ProofOrders
 from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.host.checks import LINK
 from swarm_agent.model.image.image_copies import ImageOrders
+from swarm_agent.model.objects import Task
 from swarm_agent.model.routing.route_messages import RouterNews, Routes
 from swarm_agent.model.routing.trials import TrialOrders
 from swarm_agent.model.session import Assignments, Prefetch, Welcome
+from swarm_agent.model.stack.logs import LogOrders
 from swarm_agent.model.volume.volume_messages import VolumeOrders
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.proofs.host import HostProofs
@@ -32,6 +36,8 @@ from swarm_agent.proofs.starts import ProofTools
 from swarm_agent.router.router import Router
 from swarm_agent.volumes import moves
 from swarm_agent.volumes.local_volumes import LocalVolumes
+from swarm_agent.worker import log_limit
+from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.worker import Worker
 
 from .checks import standard
@@ -85,10 +91,17 @@ class Workload:
             networks=self.data_plane,
             report=news.report,
             resolvers=self.data_plane.names.resolvers,
-            inspected=configure_task,
+            inspected=self._handle_inspection,
             images=self.images,
             agent_socket=settings.socket,
             volumes=self.volumes,
+        )
+        self.logs = HostLogs(
+            state.node_id,
+            lambda: self.worker.data_root() if self.worker.knows_data_root else None,
+            folder.worker,
+            settings.log_megabytes * 10**6,
+            settings.log_days,
         )
         tools = ProofTools.beside(self.worker)
         self.proofs = HostProofs(
@@ -108,6 +121,8 @@ class Workload:
             lambda it: news.publish(RouterNews(report=it)),
             news.publish,
         )
+        self.router.request_sink = self.logs
+        self.handlers[LogOrders] = self.logs.order
         self.handlers[Routes] = lambda message: self.router.assign(message.table)
         self.handlers[TrialOrders] = self.router.trials.order
         self.handlers[BackupOrders] = self.backups.order
@@ -122,6 +137,8 @@ class Workload:
         # Each stop is registered before its start, which may fail or be cancelled half-way.
         self._parts.push_async_callback(lambda: self.data_plane.stop(leave=self._leaving))
         self.data_plane.start()
+        self._parts.push_async_callback(lambda: self.logs.stop(leave=self._leaving))
+        self.logs.start()
         self._parts.push_async_callback(lambda: self.router.stop(leave=self._leaving))
         await self.router.start()
         self._parts.push_async_callback(lambda: self.upkeep.stop(leave=self._leaving))
@@ -151,6 +168,13 @@ class Workload:
         self.backups.order(BackupOrders())
         self.proofs.order(ProofOrders())
         await self.worker.halt()
+
+    async def _handle_inspection(self, task: Task, container: Container) -> None:
+        await configure_task(task, container)
+        driver = container.host_config.log_config
+        if driver.type == log_limit.DRIVER and container.log_path and task.service_name:  # a stray has no name
+            has_ended = not container.state.running
+            await self.logs.keep(task, Path(container.log_path), driver.config or {}, has_ended=has_ended)
 
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)

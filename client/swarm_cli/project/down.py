@@ -16,7 +16,7 @@ from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down
 from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.project.plan_text import plan_lines
-from swarm_client.resources import history
+from swarm_client.resources import history, logs
 from swarm_client.resources.repositories import limited_to
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.rules.words import counted
@@ -31,7 +31,7 @@ def add_commands(commands: Commands) -> None:
     add_services(parser)
     add = partial(parser.add_argument, action="store_true")
     add("--dry-run", help="print the plan and change nothing")
-    add("--forget", help="also delete the history, with the old secrets in it")
+    add("--forget", help="also delete the logs, and the history with the old secrets in it")
     add("--remove-orphans", help="the default")
     add("-y", "--yes", help="do not ask about data that is outside of the volumes")
     add("-v", "--volumes", help=argparse.SUPPRESS)
@@ -42,7 +42,7 @@ def add_commands(commands: Commands) -> None:
 def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Remove the project's services, networks, secrets and configs, and wait until its tasks have ended.
 
-    Volumes, backups, variables and the history stay. `swarm deploy` or `swarm rollback` brings the project back.
+    Volumes, backups, variables, logs and the history stay. `swarm deploy` or `swarm rollback` brings the project back.
     It fails if -p names a stack that the cluster has no trace of. With --forget, that is only a warning.
     """
     if options.volumes:
@@ -63,6 +63,8 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     if options.forget and state.history:
         entries = counted(len(state.history), "entry", "entries")
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
+    if options.forget and state.level >= logs.LEVEL:
+        plan.notes.append("The logs are deleted on all hosts.")
     plan.notes += [
         f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
     ]

@@ -1,6 +1,6 @@
 """`swarm logs`: the output of a project's tasks on all hosts.
 
-It reads one stream for each container, because only such a stream is in order and can be resumed by its times.
+Past lines come from the hosts' kept logs. The engines give new lines, and those of the tasks that no host keeps.
 """
 
 from __future__ import annotations
@@ -14,9 +14,8 @@ import re
 import resource
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 
 from swarm_cli.arguments import Commands, add_services, add_verb, positive
 from swarm_cli.output import Output
@@ -24,24 +23,22 @@ from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.logs import FAILED, LEVEL, UNREACHABLE, Search
 from swarm_client.resources.patch import read
+from swarm_client.resources.volumes import level_of
+from swarm_client.rules.patterns import compile_pattern
 from swarm_client.rules.values import SECOND, duration
-from swarm_client.transport.streams import SYSTEM, open_stream
 
+from .log_purge import purge_stack
+from .log_streams import EngineLog, Line
 from .stack import Stack, moment
 
 POLL = 1.0  # seconds between looks for new tasks
-LONGEST_LINE = 4 << 20
 _COLOURS = ("36", "33", "32", "35", "34")
-_INCOMPLETE = b"Error grabbing logs: "
-_STAMP = re.compile(rb"[0-9]{4}-[0-9T:.-]{24}Z ")
-
-Line = tuple[str, str, str]
-"""Its time, its task's name and its text."""
 
 
 def add_commands(commands: Commands) -> None:
-    parser = add_verb(commands, "logs", logs, "print the output of the project's tasks")
+    parser = add_verb(commands, "logs", logs, "print or search the output of the project's tasks")
     add_services(parser)
     parser.add_argument("-f", "--follow", action="store_true", help="keep printing, also for new tasks")
     parser.add_argument("-n", "--tail", type=_tail, default="all", metavar="LINES", help="of each task (default: all)")
@@ -49,6 +46,11 @@ def add_commands(commands: Commands) -> None:
     for flag in ("--since", "--until"):
         parser.add_argument(flag, type=_time, default=0, metavar="TIME", help="an age or a time: 10m, 2026-01-31T14:00")
     parser.add_argument("--index", type=positive, help="only this replica")
+    parser.add_argument("--task", type=_parse_task, metavar="ID", help="only this task, such as one run")
+    parser.add_argument("--grep", type=_parse_pattern, metavar="PATTERN", help="only lines that match, as in grep -P")
+    parser.add_argument("--requests", action="store_true", help="print failed and slow web requests instead")
+    parser.add_argument("--purge", action="store_true", help="delete the stack's logs on all hosts")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask before --purge")
     parser.add_argument("--no-color", action="store_true", help="print no colours")
     parser.add_argument("--no-log-prefix", action="store_true", help="leave out the tasks' names")
 
@@ -59,64 +61,34 @@ def _tail(text: str) -> str:
     return text
 
 
+def _parse_task(text: str) -> str:
+    if not re.fullmatch("[a-z0-9]+", text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not the id of a task; see `swarm explain SERVICE`")
+    return text
+
+
+def _parse_pattern(text: str) -> re.Pattern[str]:
+    try:
+        return compile_pattern(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
 def _time(text: str) -> float:
     with contextlib.suppress(ValueError):
         return float(text) if re.fullmatch(r"[0-9.]+", text) else moment(text).timestamp()
     try:
-        return float(time.time() - duration(text) / SECOND)
+        return max(float(time.time() - duration(text) / SECOND), 1.0)
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is neither an age such as 10m nor a time") from None
-
-
-@dataclass
-class _Log:
-    """One task's log. `query` advances, so that `lines` can be called again after a break."""
-
-    socket: str
-    task: Json
-    name: str
-    query: Json
-    problem: str = ""
-    is_read: bool = False  # by a thread, now
-    is_over: bool = False
-
-    def lines(self, follow: bool) -> Iterator[Line]:
-        was_over = self.task["Status"]["State"] not in ("starting", "running")
-        path, query = f"/tasks/{self.task['ID']}/logs", {"stdout": 1, "stderr": 1, "timestamps": 1, **self.query}
-        try:
-            with contextlib.closing(open_stream(self.socket, "GET", path, follow=int(follow), **query)) as stream:
-                for line in _split(stream.frames(bool(read(self.task, "Spec.ContainerSpec.TTY")))):
-                    if line.startswith(_INCOMPLETE):  # a terminal has no stream for it; a task's lines have stamps
-                        raise _incomplete(line)
-                    stamp = line[:30].decode() if _STAMP.match(line) else ""
-                    if stamp:
-                        seconds, rest = divmod(int(stamp[20:29]) + 1, SECOND)
-                        self.query |= {"tail": "all", "since": f"{int(moment(stamp).timestamp()) + seconds}.{rest:09}"}
-                    yield stamp, self.name, line[31 if stamp else 0 :].decode(errors="replace").rstrip("\r")
-            self.problem, self.is_over = "", was_over
-        except ClientError as error:
-            self.problem = "" if error.status == 404 else f"the log of {self.name} is incomplete: {error.reason}"
-
-
-def _incomplete(message: bytes) -> ClientError:
-    return ClientError(message.decode(errors="replace").rpartition("reasons: ")[2].strip())
-
-
-def _split(frames: Iterable[tuple[int, bytes]]) -> Iterator[bytes]:
-    rest = b""
-    for number, data in frames:
-        if number == SYSTEM:
-            raise _incomplete(data)
-        *whole, rest = (rest + data + b"\n" * (len(rest) > LONGEST_LINE)).split(b"\n")
-        yield from whole
-    yield from filter(None, [rest])
 
 
 class _Reader:
     def __init__(self, stack: Stack, options: argparse.Namespace, output: Output) -> None:
         self._stack, self._options, self._output = stack, options, output
-        self.logs: dict[str, _Log] = {}
+        self.logs: dict[str, EngineLog] = {}
         self._colours: dict[str, str] = {}
+        self._width = 0
 
     def find(self, services: list[Json], tail: str) -> None:
         """Bring `logs` up to date."""
@@ -127,29 +99,81 @@ class _Reader:
                 read(task, "Status.ContainerStatus.ContainerID")
                 and is_logged
                 and options.index in (None, task.get("Slot"))
+                and task["ID"].startswith(options.task or "")
             ):
                 name, query = (
                     stack.label(by_id[task["ServiceID"]], task),
                     {"tail": tail, "since": options.since, "until": options.until},
                 )
-                found[task["ID"]] = self.logs.get(task["ID"]) or _Log(stack.manager.socket, task, name, query)
+                found[task["ID"]] = self.logs.get(task["ID"]) or EngineLog(stack.manager.socket, task, name, query)
                 found[task["ID"]].task = task
-                self._colours.setdefault(name, _COLOURS[len(self._colours) % len(_COLOURS)])
+                self._choose_colour(name)
         self.logs = found
+
+    def _choose_colour(self, name: str) -> str:
+        self._width = max(self._width, len(name))
+        return self._colours.setdefault(name, _COLOURS[len(self._colours) % len(_COLOURS)])
+
+    def begin_search(self) -> Search:
+        stack, options = self._stack, self._options
+        names = [name.replace(".", "-") for name in options.services]
+        return Search(
+            stack.client,
+            stack.name,
+            services=",".join([*(f"{stack.name}_{name}" for name in names), *names]),  # not all have the prefix
+            tasks=options.task,
+            slot=options.index,
+            since=f"{options.since:.6f}",
+            until=f"{options.until:.6f}",
+            grep=options.grep.pattern if options.grep else None,
+            tail=options.tail,
+            requests=options.requests,
+        )
+
+    def show_past(self, search: Search | None) -> int:
+        """Print the lines that exist now, and return their number."""
+        unkept = [log for task_id, log in self.logs.items() if search is None or task_id in search.unkept]
+        with ThreadPoolExecutor(8) as pool:  # the first line of each costs two round trips
+            streams = list(pool.map(_begun, [self._read_engine(log, follow=False) for log in unkept]))
+        count = 0
+        for line in heapq.merge(*streams, self._read_kept(search) if search else (), key=lambda line: line[0]):
+            self.show(line)
+            count += 1
+        return count
+
+    def _read_engine(self, log: EngineLog, *, follow: bool) -> Iterator[Line]:
+        pattern = self._options.grep
+        return (line for line in log.lines(follow) if pattern is None or pattern.search(line[2]))
+
+    def _read_kept(self, search: Search) -> Iterator[Line]:
+        last_times: dict[str, str] = {}
+        for line in search.read_lines():
+            service, last_times[line.task] = line.service.removeprefix(f"{self._stack.name}_"), line.time
+            if line.task in self.logs:
+                name = self.logs[line.task].name
+            elif line.slot or not self._options.requests:
+                name = f"{service}.{line.slot or line.host}"
+            else:
+                name = service
+            has_task = self._options.requests and line.task
+            yield line.time, name, f"{line.text}, task {line.task[:12]}" if has_task else line.text
+        for task_id in self.logs.keys() & last_times.keys():
+            self.logs[task_id].resume_after(last_times[task_id])
 
     def show(self, line: Line) -> None:
         stamp, name, text = line
-        prefix = "" if self._options.no_log_prefix else f"{name:{max(map(len, self._colours))}} | "
-        text = f"{stamp} {text}" if self._options.timestamps else text
-        self._output.log(prefix, "" if self._options.no_color else self._colours[name], text)
+        colour = self._choose_colour(name)
+        prefix = "" if self._options.no_log_prefix else f"{name:{self._width}} | "
+        text = f"{stamp} {text}" if self._options.timestamps or self._options.requests else text
+        self._output.log(prefix, "" if self._options.no_color else colour, text)
 
     def follow(self) -> None:
         """Print new lines until Ctrl-C, or until the time of --until."""
         lines: queue.Queue[Line] = queue.Queue(1000)
         names = {name.replace(".", "-") for name in self._options.services}
 
-        def copy(log: _Log) -> None:
-            for line in log.lines(follow=True):
+        def copy(log: EngineLog) -> None:
+            for line in self._read_engine(log, follow=True):
                 lines.put(line)
             log.is_read = False
 
@@ -175,26 +199,69 @@ class _Reader:
 
 
 def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """Print the output of the project's tasks in the order of time, with that of the tasks that they replaced."""
+    """Print the output of the project's tasks in the order of time, also of ended tasks and removed services.
+
+    Each host keeps its logs for seven days, and searches them itself. Missing hosts and lost lines are named.
+    """
+    _check_options(options)
+    stack = Stack(session)
+    is_kept = level_of(stack.client) >= LEVEL
+    if not is_kept and (options.purge or options.requests):
+        flag = "--purge" if options.purge else "--requests"
+        raise ClientError(f"{flag} needs release 0.8 on all hosts of {stack.manager}", remedy="run `swarm upgrade`")
+    if options.purge:
+        purge_stack(session, stack, options.yes)
+        return
     with contextlib.suppress(ValueError, OSError):  # each task needs a socket here and in ssh, and macOS allows 256
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4096), hard))
-    stack = Stack(session)
     reader = _Reader(stack, options, output)
-    services = stack.services(options.services, runs=True)
-    for note in stack.stopped(services):
-        output.aside(f"{note}. A stopped service has no log.")
+    search = reader.begin_search() if is_kept and (options.since or not options.follow) else None
+    services = _choose_services(stack, options.services, search.services if search else [])
+    for note in stack.stopped(services) if search is None else ():
+        output.aside(f"{note}." if is_kept else f"{note}. A stopped service has no log.")
+    if not is_kept and options.grep:
+        output.warn(["until all hosts run release 0.8, only the tasks of `swarm ps --all` are searched"])
     reader.find(services, options.tail)
-    if options.index is not None and not reader.logs and not options.follow:
-        raise ClientError(f"no replica {options.index} has a log", remedy="see `swarm ps --all`")
-    with ThreadPoolExecutor(8) as pool:  # the first line of each costs two round trips
-        begun = list(pool.map(_begun, [log.lines(follow=False) for log in reader.logs.values()]))
-    for line in heapq.merge(*begun, key=lambda line: line[0]):
-        reader.show(line)
+    count = reader.show_past(search)
+    notices = search.notices if search else []
+    needs_all_hosts = (options.grep or options.requests or (options.task and not count)) and not options.follow
+    errors = [it.text for it in notices if it.kind == FAILED or (it.kind == UNREACHABLE and needs_all_hosts)]
+    output.warn(it.text for it in notices if it.text not in errors)
+    errors += [log.problem for log in reader.logs.values() if log.problem and not options.follow]
+    if errors:
+        raise ClientError("\n".join(dict.fromkeys(errors)))
     if options.follow:
         reader.follow()
-    elif problems := [log.problem for log in reader.logs.values() if log.problem]:
-        raise ClientError("\n".join(dict.fromkeys(problems)))
+    elif not count and not reader.logs and (options.index or options.task) and not options.grep:
+        subject = f"task {options.task}" if options.task else f"replica {options.index}"
+        raise ClientError(f"no {subject} has a log", remedy="see `swarm ps --all`")
+    elif not count and (options.grep or options.requests):
+        output.aside("No failed or slow request was found." if options.requests else "No line matches the pattern.")
+
+
+def _check_options(options: argparse.Namespace) -> None:
+    if options.requests and options.follow:
+        raise ClientError("--requests cannot be followed", remedy="leave out --follow, and add --since 5m")
+    if 0 < options.until < options.since:
+        raise ClientError("--until is earlier than --since", remedy="for ages, write --since 3d --until 2d")
+    choices = options.services, options.since, options.until, options.grep, options.index, options.task
+    if options.purge and (any(choices) or options.tail != "all" or options.requests or options.follow):
+        remedy = "leave out the services and the other options"
+        raise ClientError("--purge deletes all logs of the stack, so nothing was changed", remedy=remedy)
+
+
+def _choose_services(stack: Stack, names: list[str], logged: list[str]) -> list[Json]:
+    """Return the named services that still exist, or all. `logged` are those with kept logs. Raises ClientError."""
+    if not logged:
+        return stack.services(names, runs=True)
+    present = {stack.short(service): service for service in stack.listed(runs=True)}
+    known = sorted({*present, *(name.removeprefix(f"{stack.name}_") for name in logged)})
+    wanted = [name.replace(".", "-") for name in names]
+    if unknown := [name for name in wanted if name not in known]:
+        lasting = [name for name in known if name in present or "-run-" not in name]
+        raise ClientError(f"{stack} has no service {unknown[0]}; it has {', '.join(lasting)}")
+    return [service for name, service in present.items() if not wanted or name in wanted]
 
 
 def _begun(lines: Iterator[Line]) -> Iterator[Line]:

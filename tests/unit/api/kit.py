@@ -109,6 +109,7 @@ class SmallNode:
     volumes: Any = None
     worker: Any = None
     image_upkeep: Any = None
+    logs: Any = None
     faults: list[Any] = field(default_factory=list)
     asked: list[Request] = field(default_factory=list)  # requests sent to the leader
 

@@ -199,7 +199,7 @@ async def test_following_logs_ends_when_the_key_loses_the_stack(swarm_as_ci, upg
             begun.set()
         return iter(())
 
-    monkeypatch.setattr(logs._Log, "lines", no_lines)
+    monkeypatch.setattr(logs.EngineLog, "lines", no_lines)
     following = asyncio.create_task(swarm_as_ci(f"logs -f -p shop --until {time.time() + 10}"))
     await until(begun.is_set)
     await change_grant(upgraded, stacks=["blog"])

@@ -4,7 +4,7 @@ import pytest
 
 from swarm_agent.api.logs import incomplete
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_cli.project import logs
+from swarm_cli.project import log_streams
 from swarm_client.api.errors import ApiError
 
 from .test_history import shop  # noqa: F401
@@ -76,13 +76,13 @@ def test_an_answer_without_fields_loses_only_its_own_code():
 def test_an_incomplete_log_is_a_problem_and_no_line(tty, monkeypatch):
     class Stream:
         def frames(self, tty):
-            yield 1 if tty else logs.SYSTEM, incomplete(["node a is not available"])
+            yield 1 if tty else log_streams.SYSTEM, incomplete(["node a is not available"])
 
         def close(self):
             pass
 
-    monkeypatch.setattr(logs, "open_stream", lambda *_, **__: Stream())
+    monkeypatch.setattr(log_streams, "open_stream", lambda *_, **__: Stream())
     task = {"ID": "t", "Status": {"State": "running"}, "Spec": {"ContainerSpec": {"TTY": tty}}}
-    log = logs._Log("", task, "web.1", {})
+    log = log_streams.EngineLog("", task, "web.1", {})
     assert list(log.lines(follow=False)) == []
     assert log.problem == "the log of web.1 is incomplete: node a is not available"

@@ -29,7 +29,7 @@ class LogQuery(Object, frozen=True):
 
     stack: str = ""  # "": the services without a stack
     services: tuple[str, ...] = ()  # full names
-    tasks: tuple[str, ...] = ()  # ids
+    tasks: tuple[str, ...] = ()  # ids, or their beginnings
     slot: int = 0
     since: int = 0  # nanoseconds since 1970
     until: int = 0
@@ -37,6 +37,9 @@ class LogQuery(Object, frozen=True):
     tail: int | None = None  # the last lines of each task
     limit: int = 0  # the newest lines of each host
     requests: bool = False  # the routers' failed and slow requests, in place of the tasks' output
+
+    def selects_task(self, slot: int, task_id: str) -> bool:
+        return self.slot in (0, slot) and task_id.startswith(self.tasks or "")
 
 
 class LogLine(Object, frozen=True):
@@ -66,7 +69,7 @@ class LogNotice(Object, frozen=True):
     host: str = ""
     services: list[str] = []  # all of the stack that have kept logs
     kept: list[str] = []  # from a host: the tasks with a container whose log it keeps
-    unkept: list[str] = []  # from a manager: the tasks whose log only their engine has, if anybody
+    unkept: list[str] = []  # from a manager: the tasks whose log no answering host keeps, as with another driver
 
 
 class KeptRequest(Object, frozen=True):

@@ -1,0 +1,147 @@
+"""All changes to one host's kept logs. The methods block and raise OSError, and only one may run at a time."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from swarm_agent.model.stack.logs import MOST_PURGES, KeptRequest, LogNotice, NoticeKind
+from swarm_agent.model.times import SECOND, rfc3339
+
+from . import layout
+from .inotify import FileWatches
+from .layout import REQUESTS, Gap, LiveLog
+from .links import EngineLinks
+from .records import OutputRecord
+from .segments import SegmentStore, note_gap
+
+T = TypeVar("T")
+
+DAY = 24 * 3600 * SECOND
+REQUESTS_FILE = 1 << 20  # bytes after which the router's file becomes a segment
+REMEMBERED_TOKENS = 20  # of one stack; a restore of the cluster brings back an earlier one
+
+
+class LogKeeper:
+    """`root` is this node's folder, on the engine's file system. `purges_file` remembers the purges that are done."""
+
+    def __init__(self, root: Path, budget: int, days: int, purges_file: Path) -> None:
+        self.root, self._days, self._purges_file = root, days, purges_file
+        self._purged: dict[str, list[str]] = {}
+        with contextlib.suppress(FileNotFoundError, msgspec.MsgspecError):
+            self._purged = msgspec.json.decode(purges_file.read_bytes(), type=dict[str, list[str]])
+        self.watches: FileWatches[LiveLog] = FileWatches()
+        self.segments = SegmentStore(root, budget)
+        self._links = EngineLinks(self.segments, self.watches)
+
+    def find_stack(self, stack: str) -> Path:
+        return self.root / layout.name_folder(stack)
+
+    def _make_service(self, stack: str, service: str, suffix: str = "") -> Path:
+        self.root.parent.mkdir(mode=0o700, exist_ok=True)
+        folder = self.find_stack(stack) / (layout.name_folder(service) + suffix)
+        folder.mkdir(parents=True, exist_ok=True)
+        return folder
+
+    def adopt(self, stack: str, service: str, slot: int, task: str, file: Path, options: Mapping[str, str]) -> None:
+        """Keep the log of a task's container. `file` is the engine's current one."""
+        self._links.adopt(LiveLog(self._make_service(stack, service), slot, task), file, options)
+
+    def follow_rotations(self) -> None:
+        _try_each(self._links.update, self.watches.take_fired())
+
+    def add_requests(self, stack: str, service: str, requests: Sequence[KeptRequest]) -> None:
+        live = LiveLog(self._make_service(stack, service, REQUESTS), 0, "")
+        live.folder.mkdir(parents=True, exist_ok=True)
+        records = [OutputRecord(f"{it.text}\n", "request", rfc3339(it.time), it.task, it.slot) for it in requests]
+        with (live.folder / "0").open("ab") as file:
+            file.write(msgspec.json.Encoder().encode_lines(records))
+            is_full = file.tell() >= REQUESTS_FILE
+        if is_full:
+            self._links.update(live)
+
+    def note_lost_requests(self, stack: str, service: str, gap: Gap) -> None:
+        note_gap(self._make_service(stack, service, REQUESTS), gap)
+
+    def sweep(self, now: int) -> None:
+        """Catch up with all files of the engine, and delete what has expired."""
+        before = now - self._days * DAY
+        services = [service for stack in _list_paths(self.root) for service in _list_paths(stack)]
+        try:
+            _try_each(self._links.update, [live for service in services for live in layout.list_live_logs(service)])
+        finally:
+            _try_each(lambda service: self.segments.expire(service, before), services)
+        for node in _list_paths(self.root.parent):
+            if node == self.root:
+                os.utime(node)
+            elif node.stat().st_mtime_ns < before:  # of a membership that ended without a clean-up
+                shutil.rmtree(node, ignore_errors=True)
+
+    def purge(self, tokens: Mapping[str, str]) -> None:
+        """Delete all lines of each stack whose token is new."""
+        due = {stack: token for stack, token in tokens.items() if token not in self._purged.get(stack, ())}
+        if not due:
+            return
+        for stack, token in due.items():
+            for service in _list_paths(self.find_stack(stack)):
+                try:
+                    _try_each(self._links.erase, layout.list_live_logs(service))
+                finally:
+                    self.segments.expire(service, sys.maxsize)
+                _sync_folder(service if service.exists() else self.root)
+            self._purged[stack] = [*self._purged.pop(stack, ()), token][-REMEMBERED_TOKENS:]
+        self._purged = dict(list(self._purged.items())[-4 * MOST_PURGES :])
+        self._save_purges()
+
+    def _save_purges(self) -> None:
+        temporary = self._purges_file.with_suffix(".new")
+        temporary.parent.mkdir(mode=0o700, exist_ok=True)
+        with temporary.open("wb") as file:
+            file.write(msgspec.json.encode(self._purged))
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(self._purges_file)
+        _sync_folder(temporary.parent)
+
+    def list_sources(self, stack: str) -> LogNotice:
+        services = _list_paths(self.find_stack(stack))
+        lives = [live for service in services for live in layout.list_live_logs(service)]
+        names = sorted({service.name.removesuffix(REQUESTS) for service in services})
+        return LogNotice(NoticeKind.SOURCES, services=names, kept=[it.task for it in lives if it.list_files()])
+
+    def remove_all(self) -> None:
+        shutil.rmtree(self.root, ignore_errors=True)
+        self._purges_file.unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            self.root.parent.rmdir()
+
+
+def _list_paths(folder: Path) -> list[Path]:
+    return [folder / name for name in layout.list_names(folder)]
+
+
+def _sync_folder(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _try_each(action: Callable[[T], None], subjects: Iterable[T]) -> None:
+    """Apply an action to all subjects, and then raise the first error."""
+    errors = []
+    for subject in subjects:
+        try:
+            action(subject)
+        except OSError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]

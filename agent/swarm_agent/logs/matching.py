@@ -1,0 +1,63 @@
+"""Picks the matching lines from the blocks of one task's log. Pure.
+
+A block of ordinary lines passes only through loops in C. Python runs for the lines that match, and for the blocks that
+have a piece of a long line.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import compress, repeat
+from operator import attrgetter
+
+from swarm_agent.model.stack.logs import LONGEST_LINE
+
+from .records import PIECE, OutputRecord, decode_block
+
+_PLAIN_TEXT = re.compile(r"[A-Za-z0-9 _:/,;=@%#!'-]+")  # means itself in a pattern, and is not escaped in JSON
+_text_of = attrgetter("log")
+
+
+class LineMatcher:
+    """Returns each line as one record. `saw_damage`: something was no record."""
+
+    def __init__(self, pattern: re.Pattern[str]) -> None:
+        self._pattern = pattern
+        self._literal = pattern.pattern.encode() if _PLAIN_TEXT.fullmatch(pattern.pattern) else b""
+        self._unfinished: dict[str, OutputRecord] = {}  # by stream
+        self.saw_damage = False
+
+    def match_block(self, block: bytes) -> list[OutputRecord]:
+        has_pieces = bool(self._unfinished) or _may_have_piece(block)
+        if not has_pieces and self._literal not in block and b"\0" not in block:
+            return []
+        records, is_damaged = decode_block(block)
+        self.saw_damage |= is_damaged
+        return self._select(list(self._join_pieces(records)) if has_pieces else records)
+
+    def match_rest(self) -> list[OutputRecord]:
+        """Return the matching lines that have no end, after the last block."""
+        return self._select(list(self._unfinished.values()))
+
+    def _select(self, lines: list[OutputRecord]) -> list[OutputRecord]:
+        if not self._pattern.pattern:
+            return lines
+        texts = map(str.rstrip, map(_text_of, lines), repeat("\r\n"))
+        return list(compress(lines, map(self._pattern.search, texts)))
+
+    def _join_pieces(self, records: list[OutputRecord]) -> Iterator[OutputRecord]:
+        for record in records:
+            line = self._unfinished.pop(record.stream, record)
+            if line is not record:
+                line.log += record.log
+            if line.log.endswith("\n") or len(line.log) >= LONGEST_LINE:
+                yield line
+            else:
+                self._unfinished[record.stream] = line
+
+
+def _may_have_piece(block: bytes) -> bool:
+    """A piece is so long that it covers one of these windows."""
+    window = PIECE // 2
+    return any(block.find(b"\n", start, start + window) < 0 for start in range(0, len(block) - window + 1, window))

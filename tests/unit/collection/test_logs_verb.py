@@ -1,0 +1,102 @@
+"""`swarm logs` through the agent's API, over one host's real kept logs."""
+
+import asyncio
+import time
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.manager import log_purges
+from swarm_agent.model.objects import NodeStatus
+from swarm_agent.model.stack.logs import KeptRequest
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ApiError
+from swarm_client.resources.logs import PATH
+from tests.unit.api.kit import NODE_ID, make_node
+from tests.unit.logs.kit import Host
+
+from .test_history import shop
+from .test_verbs_with_key import change_grant, ci
+
+__all__ = ["ci", "shop"]
+
+
+@pytest.fixture
+async def host(shop, tmp_path):
+    host = Host(tmp_path / "host")
+    shop.door.node.logs, shop.door.node.engines[NODE_ID] = host.logs, shop.door.path
+    await shop.deploy(1)
+    for task, service, stack in (("aaa", "web", "shop"), ("bbb", "gone", "shop"), ("ccc", "web", "blog")):
+        container = await host.run(task, service, stack)
+        container.say(f"{service} of {stack}")
+        container.remove()
+    yield host
+    await host.stop()
+
+
+async def add_lost_host(shop):
+    node = replace(make_node("n" * 25, "lost"), status=NodeStatus(state="down"))
+    await shop.door.store.update(lambda tx: tx.create(node))
+    return node
+
+
+async def test_ended_tasks_and_removed_services_have_logs(shop, host):
+    assert await shop("logs") == "web.1 | web of shop\ngone.1 | gone of shop\n"
+    await shop("down")
+    for line in ("logs gone", "logs --since 3d --grep (?i)^GONE", "logs --task bb"):
+        assert await shop(line) == "gone.1 | gone of shop\n", line
+    assert "no service typo; it has gone, web" in await shop("logs typo", code=1)
+    assert "no task ccc has a log" in await shop("logs --task ccc", code=1)
+    assert "earlier than --since" in await shop("logs --since 1d --until 2d", code=1)
+
+
+async def test_requests_have_their_time_and_task(shop, host):
+    await host.logs.add_requests("shop", "shop_web", [KeptRequest(time.time_ns(), "500 GET /", "aaa", 1)])
+    assert (await shop("logs --requests")).endswith("Z 500 GET /, task aaa\n")
+
+
+async def test_a_key_reads_only_its_stack_and_cannot_purge(shop, ci, host):
+    await change_grant(ci, role="view")
+    await shop("down")
+    assert await ci("logs gone") == "gone.1 | gone of shop\n"
+    assert "administrators only" in await ci("logs --purge --yes", code=1)
+    client = Client(ci.door.path)
+    for method, path, stack in (
+        ("GET", PATH, "blog"),
+        ("GET", PATH, ""),
+        ("GET", f"{PATH}/host", "shop"),
+        ("DELETE", PATH, "shop"),
+    ):
+        with pytest.raises(ApiError) as refusal:
+            await asyncio.to_thread(client.call, method, path, {"stack": stack})
+        assert refusal.value.status == 403
+
+
+async def test_a_later_stack_inherits_nothing_after_forget(shop, host):
+    assert "The logs are deleted" in await shop("down --forget")
+    await shop.deploy(2)
+    assert await shop("logs") == "" and "web of blog" in await shop("-p blog logs")
+
+
+async def test_a_purge_needs_consent_and_the_whole_stack(shop, host):
+    for line in ("logs --purge", "logs --purge --yes web", "logs --purge -y --grep x", "-p typo logs --purge -y"):
+        await shop(line, code=1)
+    assert "web of shop" in await shop("logs")
+    await shop("logs --purge --yes")
+    [warning] = (await shop("logs")).splitlines()
+    assert "an administrator purged" in warning
+
+
+async def test_a_lost_host_fails_a_search_and_gets_the_purge_when_it_returns(shop, host):
+    node = await add_lost_host(shop)
+    assert "warning: the logs of host lost are missing" in await shop("logs")
+    said = await shop("logs --grep web", code=1)
+    assert "web of shop" in said and "host lost" in said
+    assert "lost deletes its logs as soon as it can" in await shop("logs --purge --yes", code=1)
+    assert list(log_purges.FEED.compute(shop.door.store.view(), node).purges) == ["shop"]
+
+
+async def test_an_older_cluster_says_what_it_cannot_search(shop, host, monkeypatch):
+    monkeypatch.setattr("swarm_cli.project.logs.level_of", lambda _: 5)
+    assert "only the tasks of" in await shop("logs --grep web")
+    assert "needs release 0.8" in await shop("logs --requests", code=1)

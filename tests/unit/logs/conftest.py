@@ -1,0 +1,3 @@
+from .kit import host
+
+__all__ = ["host"]

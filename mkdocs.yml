@@ -76,6 +76,7 @@ nav:
           - how-to/upgrades.md
           - how-to/firewalls.md
           - how-to/security.md
+          - how-to/logs.md
           - how-to/disks.md
       - Watching:
           - how-to/web-page.md
@@ -123,6 +124,7 @@ nav:
           - reference/upgrades.md
           - reference/checks.md
           - reference/clocks.md
+          - reference/logs.md
           - reference/disks.md
           - reference/host-changes.md
       - Network and security:
@@ -181,6 +183,7 @@ nav:
           - design/volumes.md
           - design/web-page.md
           - design/worker.md
+          - design/logs.md
       - Benchmarks:
           - benchmarks/docker-swarm.md
           - benchmarks/components.md

@@ -258,9 +258,7 @@ def test_logs_outlive_their_rotation_and_their_service(first: Host) -> None:
 
     eventually(lambda: all("".join(read(name)[0]).endswith("x") for name in limits), timeout=90, every=2)
     first.docker("service rm packed one")
-    assert read("three") == read("packed") == (lines, [])
-    found, notices = read("one")
-    assert found == lines or "max-file" in notices[0]
+    assert read("three") == read("packed") == read("one") == (lines, [])
 
     purge_logs(client, "kept")
     first.docker("exec", "three.1", "sh", "-c", "echo later >/proc/1/fd/1")

@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 
 T = TypeVar("T")
 
-MODIFY, ATTRIB, CLOSE_WRITE, CREATE, DELETE_SELF, MOVE_SELF = 0x2, 0x4, 0x8, 0x100, 0x400, 0x800
+ATTRIB, CREATE, DELETE_SELF, MOVE_SELF = 0x4, 0x100, 0x400, 0x800
 _OVERFLOW, _ONESHOT = 0x4000, 0x80000000
 _EVENT = struct.Struct("iIII")  # watch, mask, cookie, and the length of the name that follows
 

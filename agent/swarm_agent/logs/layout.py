@@ -24,7 +24,6 @@ LIVE, ENGINE, REQUESTS, COMPRESSED = "live", "engine", ".requests", ".gz"
 class GapReason(enum.StrEnum):
     BUDGET = "budget"
     ROTATED = "rotated"
-    TRUNCATED = "truncated"
     DROPPED = "dropped"
 
 

@@ -12,9 +12,7 @@ import contextlib
 import os
 import re
 import shutil
-import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 from . import inotify, layout
@@ -22,15 +20,7 @@ from .layout import COMPRESSED, ENGINE, Gap, GapReason, LiveLog
 from .records import blank_out, read_time_span
 from .segments import SegmentStore, note_gap
 
-_ROTATION_OR_RELEASE = inotify.CLOSE_WRITE | inotify.MOVE_SELF | inotify.ATTRIB
-
-
-@dataclass(slots=True)
-class _SingleFile:
-    """A log of which the engine keeps no rotated file in plain text. Engine 20.10 truncates it with `max-file: 1`."""
-
-    inode: int = 0
-    first: int = 0  # the time of its first line
+_ROTATION_OR_RELEASE = inotify.MOVE_SELF | inotify.ATTRIB
 
 
 class EngineLinks:
@@ -38,7 +28,7 @@ class EngineLinks:
 
     def __init__(self, segments: SegmentStore, watches: inotify.FileWatches[LiveLog]) -> None:
         self._segments, self._watches = segments, watches
-        self._single: dict[LiveLog, _SingleFile] = {}
+        self._single: set[LiveLog] = set()  # the engine releases their files at once, so that is no sign of a gap
 
     def adopt(self, live: LiveLog, current: Path, options: Mapping[str, str]) -> None:
         """Begin or continue to keep a container's log. `options` are those of its log driver."""
@@ -48,7 +38,7 @@ class EngineLinks:
             (live.folder / ENGINE).symlink_to(current)
         compresses = options.get("compress", "").lower() in ("1", "t", "true")
         if "max-size" in options and (options.get("max-file", "1") == "1" or compresses):
-            self._single.setdefault(live, _SingleFile())
+            self._single.add(live)
         self.update(live)
 
     def update(self, live: LiveLog) -> None:
@@ -59,13 +49,10 @@ class EngineLinks:
             if added and held and live not in self._single and all(map(_is_released, held)):
                 note_gap(live.service, Gap(max(_read_times(held)), min(_read_times(added)), GapReason.ROTATED))
             held += added
-        for file in held:
-            if _is_released(file):
-                self._segments.add(live, file)
-            elif live in self._single:
-                self._notice_truncation(live, file)
+        for file in filter(_is_released, held):
+            self._segments.add(live, file)
         if (current is None or not current.parent.exists()) and not live.list_files():
-            self._single.pop(live, None)
+            self._single.discard(live)
             shutil.rmtree(live.folder, ignore_errors=True)
 
     def _link_new(self, live: LiveLog, current: Path, held: list[Path]) -> list[Path]:
@@ -84,23 +71,11 @@ class EngineLinks:
                 self._watches.add(file, _ROTATION_OR_RELEASE, live)
             added += linked
 
-    def _notice_truncation(self, live: LiveLog, file: Path) -> None:
-        before = self._single[live]
-        if not file.stat().st_size:
-            self._watches.add(file, _ROTATION_OR_RELEASE | inotify.MODIFY, live)
-        with file.open("rb") as opened:
-            span = read_time_span(opened.fileno())
-        now = self._single[live] = _SingleFile(int(file.name), span[0] if span else 0)
-        if before.inode == now.inode and before.first not in (0, now.first):
-            note_gap(live.service, Gap(before.first, now.first or time.time_ns(), GapReason.TRUNCATED))
-
     def erase(self, live: LiveLog) -> None:
         """Erase the lines that the engine still has, so that `docker service logs` does not show them either."""
         self.update(live)
         for file in live.list_files():
             blank_out(file)
-        if live in self._single:
-            self._single[live] = _SingleFile()
         if (current := _find_current(live)) is not None:
             for compressed in current.parent.glob(f"{current.name}.*{COMPRESSED}"):
                 compressed.unlink(missing_ok=True)

@@ -94,10 +94,10 @@ class SegmentStore:
 
 
 def note_gap(service: Path, gap: Gap) -> None:
-    """Record lost lines. Evictions and truncations continue the gap before them."""
+    """Record lost lines. An eviction continues the gap of the one before."""
     gaps = filter(None, map(layout.parse_gap, layout.list_names(service)))
     earlier = {other for other in gaps if other.reason is gap.reason}
-    continues = gap.reason in (GapReason.BUDGET, GapReason.TRUNCATED)
+    continues = gap.reason is GapReason.BUDGET
     joined = earlier | {gap} if continues or len(earlier) >= MOST_GAPS else {gap}
     whole = Gap(min(part.first for part in joined), max(part.last for part in joined), gap.reason)
     (service / whole.name).touch()

@@ -47,13 +47,13 @@ async def test_files_that_pass_while_the_agent_is_away_are_a_named_gap(host):
     assert "before the agent could keep them" in host.notices[0]
 
 
-async def test_a_truncated_single_file_is_a_named_gap(host):
+async def test_a_single_file_that_the_engine_replaces_is_no_gap(host):
     container = await host.run("a", options={"max-size": "1m"})
     container.say("old")
     assert await host.texts() == ["old"] and not host.notices
-    container.file.write_bytes(b"")
+    container.file.unlink()
     container.say("new")
-    assert await host.texts() == ["new"] and "max-file" in host.notices[0]
+    assert await host.texts() == ["old", "new"] and not host.notices
 
 
 async def test_a_flood_evicts_only_its_own_oldest_lines(host):
@@ -103,6 +103,7 @@ async def test_an_idle_host_does_no_work_for_lines_or_health_checks(host, monkey
         container.file.with_name("config.v2.json").write_text("{}")
         await asyncio.sleep(0.2)
         assert not calls
+    container.rotate()
     await until(lambda: calls)
 
 

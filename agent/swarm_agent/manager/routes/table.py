@@ -16,14 +16,15 @@ from swarm_agent.manager.control.route_labels import is_referenced
 from swarm_agent.manager.control.routes import authorizer_of, precedence, routed, users_of, wants_tasks
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.levels import V0_5, V0_6
+from swarm_agent.model.levels import V0_5, V0_6, V0_8
 from swarm_agent.model.network.rows import HTTPS_PORT
 from swarm_agent.model.objects import Cluster, Node, Secret, Service
 from swarm_agent.model.routing.certificates import Certificate, Issuers
 from swarm_agent.model.routing.route_messages import HttpRoute, OwnProxy, Routes, RouteTable, ServedCertificate
-from swarm_agent.model.routing.route_rules import NO_RULES
+from swarm_agent.model.routing.route_rules import NO_RULES, Pairs
 from swarm_agent.model.routing.routes import HOST, SEND_PROXY, DeclaredRoute, fit_to_level, is_router, level_of
 from swarm_agent.model.service.extensions import port_addresses, publish_nodes
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.store.view import Change, Reader
 
 
@@ -64,6 +65,7 @@ def route_table(view: Reader) -> RouteTable | None:
         access_log=settings.access_log,
         own_proxies=proxies,
         stopped=tuple(sorted(id_ for id_ in ids if _is_stopped(view, id_))),
+        stacks=_list_stacks(view, ids) if levels.current(view) >= V0_8 else None,
     )
     content = msgspec.msgpack.encode([table, [(one.id, one.names) for one in certificates]])
     return replace(table, certificates=certificates, digest=hashlib.sha256(content).hexdigest()[:32])
@@ -123,6 +125,11 @@ def _is_stopped(view: Reader, service_id: str) -> bool:
     """Below level 4, managers of two releases must compute the same digest."""
     service = view.get(Service, service_id)
     return service is not None and not wants_tasks(service) and levels.current(view) >= V0_6
+
+
+def _list_stacks(view: Reader, service_ids: set[str]) -> Pairs:
+    services = (view.get(Service, service_id) for service_id in sorted(service_ids))
+    return tuple((service.id, stack_in(service.spec.labels)) for service in services if service is not None)
 
 
 def _certificates(view: Reader, hosts: list[str]) -> tuple[ServedCertificate, ...]:

@@ -100,6 +100,7 @@ class RouteTable(Object, frozen=True):
     access_log: bool = False
     own_proxies: tuple[OwnProxy, ...] = ()
     stopped: tuple[str, ...] = ()  # ids of the services with no replicas; their requests do not wait for a task
+    stacks: Pairs | None = None  # each service's id and stack; None below level 6, where routers keep no requests
 
 
 class FloatingState(enum.StrEnum):

@@ -1,4 +1,4 @@
--- What HAProxy's own rules cannot do: wait for a task, and ask another service whether a request may pass.
+-- What HAProxy's own rules cannot do: wait for a task, log a slow answer, and ask a service whether a request may pass.
 -- config.py defines ROUTES, QUESTIONS, WAIT, MAX_WAITING, MAX_WAITING_IN_ALL and MAX_SESSION before this text.
 -- An action can end at any pause, when its client leaves. So none may rely on cleaning up.
 
@@ -58,10 +58,12 @@ core.register_action("await_route", { "http-req" }, function(txn)
   local wildcard = key:gsub("^[^./:]*", "*")
   local route = txn:get_var("txn.route")
   txn:unset_var("txn.route")
+  txn:set_var("txn.awaited", route) -- it stays set only if the client leaves (request_lines.py)
   wait(route:match("^[^:]*"), function()
     route = routes:lookup(key) or routes:lookup(wildcard)
     return not route or route:sub(-5) ~= ":wait" or is_true(txn.f:stopping())
   end)
+  txn:unset_var("txn.awaited")
   if route then txn:set_var("txn.route", route) end
 end)
 
@@ -69,6 +71,12 @@ end)
 core.register_action("await_server", { "http-req", "tcp-req" }, function(txn)
   local backend = txn.f:be_name()
   wait(backend, function() return txn.c:nbsrv(backend) > 0 or is_true(txn.f:stopping()) end)
+end)
+
+-- Slow requests (request_lines.py). At any other level, HAProxy would copy the line to the journal. -------------------
+
+core.register_action("log_slow", { "http-res" }, function(txn)
+  core.log(core.debug, txn:get_var("txn.slow"))
 end)
 
 -- Forward auth ------------------------------------------------------------------------------------------------------
@@ -163,8 +171,12 @@ core.register_action("authorize", { "http-req" }, function(txn, listener, identi
   local had_tasks = txn.c:nbsrv(txn.f:be_name()) > 0
   local socket = core.tcp()
   socket:settimeout(WAIT + ANSWER_TIMEOUT)
-  if not (socket:connect(QUESTIONS) and socket:send(question(txn, listener))) then return end
-  local status, headers, size = read_head(socket)
+  txn:set_var("txn.awaited", txn:get_var("txn.route"))
+  local status, headers, size
+  if socket:connect(QUESTIONS) and socket:send(question(txn, listener)) then
+    status, headers, size = read_head(socket)
+  end
+  txn:unset_var("txn.awaited")
   local body = status and status >= 300 and read_body(socket, headers, MAX_REFUSAL - size)
   socket:close()
   if not status or status >= 502 then return end

@@ -16,6 +16,7 @@ from swarm_agent.model.network.rows import HTTP_PORT, HTTPS_PORT
 from swarm_agent.model.routing.route_messages import OwnProxy
 from swarm_agent.model.routing.routes import CHALLENGE_PATH, HEALTH_PATH
 
+from . import request_lines
 from .backends import OwnBackend, slot_name
 from .client_address import from_balancers
 from .plan import Server
@@ -112,6 +113,7 @@ class Frame:
     user_lists: tuple[str, ...] = ()
     proxies: tuple[tuple[OwnProxy, OwnBackend], ...] = ()
     forward_auth: bool = False  # some route has one
+    keeps_requests: bool = False  # the agent gets the failed and slow ones
 
     @cached_property
     def digest(self) -> str:
@@ -145,6 +147,7 @@ class Frame:
     def _global(self) -> str:
         site = self.site
         confined = f"  user {site.user}\n  chroot {site.jail}\n" if site.user else ""
+        logger = request_lines.list_global_rules(site.inner(request_lines.SOCKET)) if self.keeps_requests else []
         buffer, room = _BUFFER_FOR_SESSIONS if self.forward_auth else _BUFFER
         return f"""\
   stats socket {site.admin_socket} mode 600 level admin
@@ -163,7 +166,7 @@ class Frame:
   tune.memory.hot-size 4194304
   .endif
   lua-load {site.actions}
-{confined}"""
+{confined}""" + "".join(f"  {rule}\n" for rule in logger)
 
     def _binds(self, port: int, options: str = "") -> list[str]:
         addresses = () if self.closed else self.site.addresses
@@ -192,6 +195,7 @@ class Frame:
             *self._expect_proxy(),
             *self._client(),
             *self._logging(),
+            *self._report_requests(has_access_log=self.access_log),
             *self._routing("dst"),
         )
 
@@ -275,6 +279,11 @@ class Frame:
             f"http-request set-log-level silent if {{ src 127.0.0.1 }} {{ path {HEALTH_PATH} }}",  # keepalived's check
         ]
 
+    def _report_requests(self, *, has_access_log: bool) -> list[str]:
+        if not self.keeps_requests:
+            return []
+        return request_lines.list_frontend_rules(self.site.inner(request_lines.SOCKET), has_access_log=has_access_log)
+
     @property
     def _scope(self) -> str:
         """Whether client and scheme can change with each request, or only with the connection. A balancer that passes
@@ -348,6 +357,7 @@ class Frame:
             f"http-request return {page(200, 'The router is ready.')} if {{ path {HEALTH_PATH} }} {stays}",
             f"http-request return {page(503, 'The router is cut off from tasks.')} if {{ path {HEALTH_PATH} }} {aside}",
             f"http-request return {page(503, 'The router is leaving.')} if {{ path {HEALTH_PATH} }}",
+            f"http-request return {page(503, 'The service has no running task.')} if {{ var(txn.awaited) -m found }}",
             *([challenge] if self.thumbprint else []),
             f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq] "
             "if { var(txn.route) -m found } { req.hdr(x-forwarded-proto) http }",
@@ -368,7 +378,8 @@ class Frame:
             "option http-server-close",
             "http-request set-var(req.local,ifnotset) dst",
             "http-request set-var(req.encrypted,ifnotset) ssl_fc",
-            "http-request set-header X-Forwarded-Local %[var(req.local)],%[var(req.encrypted)]",
+            "http-request set-header X-Forwarded-Local %[var(req.local)],%[var(req.encrypted)],%[var(txn.start)]",
+            "http-request set-log-level info if { var(txn.route) -m found }",  # the successor reports a failure
             # For a successor of release 0.5, to which a host can go back.
             "http-request set-header X-Forwarded-Route %[var(txn.host)]%[path]/",
             "http-request set-header X-Forwarded-Wildcard *.%[var(txn.host),field(2,.,0)]%[path]/",
@@ -382,7 +393,9 @@ class Frame:
             "acl plain req.hdr(x-forwarded-proto) http",
             "http-request set-var(req.local) req.hdr_ip(x-forwarded-local,1)",
             "http-request set-var(req.encrypted) req.hdr(x-forwarded-local,2)",
+            "http-request set-var(txn.start) req.hdr(x-forwarded-local,3),add(0)",  # hdr_val has only 32 bits
             "http-request del-header '^x-forwarded-(local|route|wildcard)$' -m reg",
+            *self._report_requests(has_access_log=False),
             *self._routing("var(req.local) -m ip"),
         )
 
@@ -413,7 +426,7 @@ def _section(*lines: str) -> str:
 
 _HOST = "req.fhdr(host),field(1,:),lower,rtrim(.)"
 _WILDCARD = 'var(txn.host),regsub("^[^.]*",*)'
-_START = "http-request set-var(txn.start) date(0,ms)"
+_START = "http-request set-var(txn.start,ifnotset) date(0,ms)"
 _AWAIT = "http-request lua.await_route if { var(txn.route) -m end :wait }"
 
 _LOG_FORMAT = (

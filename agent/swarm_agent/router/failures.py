@@ -40,6 +40,7 @@ class Failures:
     def __init__(self) -> None:
         self._totals: dict[tuple[str, str, str], _Answers] = {}
         self.silences: dict[str, Silence] = {}
+        self.balances: dict[tuple[str, str, str], int] = {}  # each server's ended requests minus its answers
         self._streaks: dict[str, _Streak] = {}
 
     def add(self, pid: str, servers: str, now: float) -> dict[str, Tally]:
@@ -47,13 +48,14 @@ class Failures:
         head, *lines = servers.splitlines() or [""]
         columns = [head.split(",").index(name) for name in _COLUMNS] if lines else []
         totals, growth = {}, dict[str, _Answers]()
-        self.silences = {}
+        self.silences, self.balances = {}, {}
         for row in (line.split(",", max(columns) + 1) for line in lines):
             *counts, sent, still_open = (int(row[index] or 0) for index in columns)
             key, task_id = (pid, row[0], row[1]), row[1].partition(".")[0]
             unanswered = max(sent - sum(counts), 0)
             silence = Silence(sent, unanswered, abandoned=max(unanswered - still_open, 0))
             self.silences[task_id] = self.silences.get(task_id, Silence()) + silence
+            self.balances[key] = sent - still_open - sum(counts[:5])
             totals[key] = _Answers(sum(counts[:3]), *counts[3:])
             parts = zip(growth.get(row[1], _Answers()), totals[key], self._totals.get(key, _Answers()), strict=True)
             growth[row[1]] = _Answers(*(so_far + max(0, total - before) for so_far, total, before in parts))

@@ -65,6 +65,7 @@ class Proxy:
         self.certificates = Certificates(site, self._runtime)
         self._statistics = Statistics()
         self.failures = Failures()
+        self._balances = self.failures.balances
         self._slots = _Slots()
         with contextlib.suppress(msgspec.MsgspecError, OSError):
             self._slots = msgspec.json.decode(files.read(site.slots), type=_Slots)
@@ -160,6 +161,14 @@ class Proxy:
             raise NotRunning("HAProxy does not run")
         return self.failures.add(self.process.pid, await self._runtime.ask("show stat -1 4 -1"), time.monotonic())
 
+    async def read_unanswered(self) -> dict[str, int]:
+        """Return each service's total of requests that ended without a status. Only backends count them, and they are
+        read only if `read_failures` has seen a sign of new ones. Raises OSError."""
+        if self.process is not None and self.failures.balances != self._balances:
+            self._statistics.add(self.process.pid, await self._runtime.ask("show stat -1 2 -1"), "", self._owners)
+            self._balances = self.failures.balances
+        return {service_id: traffic.unanswered for service_id, traffic in self._statistics.services.items()}
+
     async def read_failing_paths(self) -> str:
         """Return the counters of the paths that have had failures. Raises OSError."""
         return await self._runtime.ask(f"show table {config.PATH_TABLE} data.http_fail_cnt gt 0")
@@ -191,6 +200,7 @@ class Proxy:
             forward_auth=any(route.rules.forward_auth for route in table.routes),
             user_lists=self._backends.user_lists,
             proxies=tuple(self._backends.proxies.items()),
+            keeps_requests=table.stacks is not None,
         )
         return self._frame
 

@@ -30,11 +30,12 @@ from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.paths.rows import RouterHealth
 
-from . import connections, syntax
+from . import connections, request_lines, syntax
 from .config import Site
 from .floating import FloatingWatch, has_majority
 from .plan import Plan, Server, plan
 from .proxy import Proxy, ProxyError
+from .request_log import RequestLog, RequestSink
 from .sealed import SealedFile
 from .statistics import Traffic
 from .stepping_aside import Comparison, RouterDecision
@@ -90,7 +91,7 @@ def this_host() -> Site:
 
 class Router:
     """`folder` keeps the sealed files. `node_key` returns the node's private key. `publish` and `publish_trials`
-    report to the leader."""
+    report to the leader. `request_sink` gets the failed and slow requests; set it before `start`."""
 
     def __init__(
         self,
@@ -128,6 +129,8 @@ class Router:
         self._floating_due = 0.0
         self._wake = asyncio.Event()
         self.trials = Trials(self, publish_trials, self._wake.set)
+        self.request_sink: RequestSink | None = None
+        self._request_log: RequestLog | None = None
         self._busy = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -174,6 +177,7 @@ class Router:
         """HAProxy keeps serving, unless the host leaves its cluster."""
         await end(*self._tasks)
         await self.trials.stop()
+        await self._close_request_log()
         if self._subscription is not None:
             self._subscription.close()
         if leave:
@@ -230,6 +234,7 @@ class Router:
 
     async def _round(self, table: RouteTable, generation: int) -> None:
         tables = await self._plane.tables_in_kernel(KERNEL_TIMEOUT)
+        await self._keep_requests(table, tables)
         if tables is None:  # HAProxy keeps the tasks that it has. After a boot, its ports stay closed.
             if not self._proxy.configured:
                 self._set_report("")  # the managers still have the report from before the boot
@@ -252,6 +257,23 @@ class Router:
         self._set_report(error)
         if not any(task.get_name() == "router-ports" for task in self._tasks):
             spawn(self._tasks, self._port_tests.run(wanted.servers, self._proxy.failures.is_suspect), "router-ports")
+
+    async def _keep_requests(self, table: RouteTable, tables: NetworkTables | None) -> None:
+        if self.request_sink is None or table.stacks is None:
+            return
+        path = self._proxy.site.jail / request_lines.SOCKET
+        try:
+            if self._request_log is None or not path.exists():
+                await self._close_request_log()
+                self._request_log = RequestLog(path, self.request_sink)
+            self._request_log.follow_tables(table, tables)
+        except OSError as error:
+            _warn_once(f"cannot keep failed and slow requests: {error}")
+
+    async def _close_request_log(self) -> None:
+        request_log, self._request_log = self._request_log, None
+        if request_log is not None:
+            await request_log.close()
 
     async def _abort_hopeless(self, before: Plan, now: Plan, tables: NetworkTables, cut_off: frozenset[str]) -> None:
         """Abort the connections to dead hosts, and to avoided tasks once their path is certainly broken."""
@@ -283,6 +305,9 @@ class Router:
             self._failures_due = time.monotonic() + FAILURES_PERIOD
             with contextlib.suppress(OSError):  # the next round reports it
                 await self.read_counters()
+                if self._request_log is not None:
+                    async with self._busy:
+                        self._request_log.count_unanswered(await self._proxy.read_unanswered())
 
     async def _watch_floating(self, tables: NetworkTables) -> None:
         if time.monotonic() < self._floating_due:
@@ -349,6 +374,7 @@ class Router:
             _warn_once(f"cannot save the routes, so this router needs a manager after a boot: {error}")
 
     async def _retire(self) -> None:
+        await self._close_request_log()
         self._sealed_table.save(None, "")
         self._sealed_welcome.save(None, "")
         self._sealed_wireguard.save(None, "")

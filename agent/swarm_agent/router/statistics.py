@@ -35,7 +35,7 @@ class Traffic:
 
     `responses` includes the router's own 502, 503 and 504. `latency` counts the tasks' responses by the time until
     their headers: one count for each of BOUNDS, and one for slower responses. `seconds` estimates the sum of these
-    times. `tasks` is the number of tasks that get requests now.
+    times. `tasks` is the number of tasks that get requests now. `unanswered` requests ended without a status.
     """
 
     service_name: str = ""
@@ -46,6 +46,7 @@ class Traffic:
     bytes_out: int = 0
     latency: list[int] = field(default_factory=lambda: [0] * (len(BOUNDS) + 1))
     seconds: float = 0.0
+    unanswered: int = 0
 
     @property
     def requests(self) -> int:
@@ -85,6 +86,11 @@ class Statistics:
         traffic.retries += growth("wretr") + growth("wredis")
         traffic.bytes_in += growth("bin")
         traffic.bytes_out += growth("bout")
+        if row["mode"] == "http":
+            answered = sum(int(row[f"hrsp_{name}"]) for name in (*CLASSES, "other"))
+            unanswered = int(row["stot"]) - int(row["scur"]) - answered
+            highest = max(unanswered, self._last.get((row["pxname"], "unanswered"), 0))  # a reading is not atomic
+            traffic.unanswered += self._growth(row["pxname"], "unanswered", highest)
 
     def _growth(self, subject: str, counter: str, value: int) -> int:
         before, self._last[subject, counter] = self._last.get((subject, counter), 0), value

@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 import bisect
 import contextlib
-import itertools
 import re
 import time
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from functools import partial
 from operator import itemgetter
 
@@ -42,7 +41,8 @@ LONGEST_ENCODED = 7 * LONGEST_LINE  # JSON needs up to six bytes for a character
 PURGE_IS_NEWS = 7 * 24 * 3600 * SECOND
 
 _LINE_START = b'{"Time":"'
-_time_of = itemgetter(slice(len(_LINE_START), len(_LINE_START) + len("2026-01-31T14:00:00.000000000")))
+_TIME_END = len(_LINE_START + b"2026-01-31T14:00:00.000000000")
+_time_of: Callable[[bytes], bytes] = itemgetter(slice(_TIME_END))
 
 
 def read_query(request: Request, *also: str) -> LogQuery:
@@ -206,7 +206,7 @@ async def merge_answers(
             answers = [it for it in answers if it.lines or not it.is_over]
             if answers and all(it.lines for it in answers):
                 until = min(_time_of(it.lines[-1]) for it in answers)
-                due = itertools.chain.from_iterable(it.take_lines(until) for it in answers)
+                due = [line for answer in answers for line in answer.take_lines(until)]
                 yield b"".join(sorted(due, key=_time_of))
             else:
                 yield b"\n"

@@ -59,7 +59,8 @@ class EngineLinks:
         """Return the new links. Each watch is set before the last look, so that no rotation goes unnoticed."""
         for file in held:
             self._watches.add(file, _ROTATION_OR_RELEASE, live)
-        inodes, added = {file.stat().st_ino for file in held}, []
+        inodes = {file.stat().st_ino for file in held}
+        added: list[Path] = []
         while True:
             if not current.exists():  # it is being rotated or removed
                 with contextlib.suppress(FileNotFoundError):

@@ -18,6 +18,7 @@ LEAST_CHARGE = 16 * 1024  # against the budget, which so also bounds the number 
 LEAST_BUDGET = 20 * 10**6  # a full disk is when the evidence is needed
 DISK_SHARE = 0.25  # of the space that would be free without the logs
 EVICTED_SHARE = 0.1  # of a service's logs at a time, so that a flood does not list its folder for each file
+ADJACENT = 60 * 10**9  # nanoseconds between two gaps that become one
 MOST_GAPS = 10  # of one service and reason; more become one
 
 
@@ -97,8 +98,8 @@ def note_gap(service: Path, gap: Gap) -> None:
     """Record lost lines. An eviction continues the gap of the one before."""
     gaps = filter(None, map(layout.parse_gap, layout.list_names(service)))
     earlier = {other for other in gaps if other.reason is gap.reason}
-    continues = gap.reason is GapReason.BUDGET
-    joined = earlier | {gap} if continues or len(earlier) >= MOST_GAPS else {gap}
+    joins_all = gap.reason is GapReason.BUDGET or len(earlier) >= MOST_GAPS
+    joined = {gap, *(other for other in earlier if joins_all or other.last + ADJACENT >= gap.first)}
     whole = Gap(min(part.first for part in joined), max(part.last for part in joined), gap.reason)
     (service / whole.name).touch()
     for part in joined - {whole}:

@@ -35,7 +35,11 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--repository", required=True, help="cluster, s3:URL, sftp://USER@HOST/PATH or /FOLDER")
     parser.add_argument("--password", required=True, metavar="SECRET", help="the name of the secret with the password")
     parser.add_argument("--keys", metavar="SECRET", help="the name of the secret with the keys for S3 or SFTP")
-    parser.add_argument("--schedule", default=STATE_SCHEDULE, help="a cron expression, in UTC (default: %(default)s)")
+    parser.add_argument(
+        "--schedule",
+        default=STATE_SCHEDULE,
+        help="a cron expression, in UTC or after CRON_TZ=ZONE (default: %(default)s)",
+    )
     parser.add_argument("--keep", default=STATE_KEEP, help="as in swarm.backup.keep (default: %(default)s)")
     add_verb(actions, "off", off, "make no more state backups")
     either = add_verb(actions, "backup", backup, "make a state backup now").add_mutually_exclusive_group()

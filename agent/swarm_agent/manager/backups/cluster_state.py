@@ -11,10 +11,11 @@ from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_labels import BEFORE, COMMAND, MAX_PAUSE, PREFIX, PROOF_FIELDS, VOLUMES, read_plan
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
 from swarm_agent.model.errors import BadRequest, Conflict
-from swarm_agent.model.levels import V0_6
+from swarm_agent.model.levels import V0_6, V0_8
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
+from swarm_client.rules.label_rules import has_zone
 
 MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
 
@@ -28,6 +29,8 @@ def plan_in(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
         if (plan := read_plan(labels)) is None:
             return None
         levels.require(view, V0_6, "a scheduled state backup")
+        if has_zone(plan.schedule):
+            levels.require(view, V0_8, "a schedule with a time zone")
         if len(plans.access(view, plan, STATE).password.strip()) < MIN_SECRET:
             raise ValueError(f"the password in secret {plan.password_secret} must have at least {MIN_SECRET} bytes")
     except ValueError as error:

@@ -3,7 +3,7 @@
     swarm.backup.repository   cluster, s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH or /FOLDER
     swarm.backup.password     the name of the secret with restic's password
     swarm.backup.keys         the name of the secret with the keys for S3 or SFTP
-    swarm.backup.schedule     a cron expression (UTC); without it, backups run only on demand
+    swarm.backup.schedule     a cron expression (cron.py); without it, backups run only on demand
     swarm.backup.keep         "7", or "last=3,daily=7,weekly=4"; the default keeps all
     swarm.backup.command      a shell command that runs in the task; its output is stored instead of the files
     swarm.backup.volumes      the mount targets to back up; the default is all managed volumes

@@ -1,18 +1,25 @@
-"""Cron expressions: when a scheduled job runs next. Pure; times are nanoseconds since the epoch, the zone is UTC.
+"""Cron expressions: when a scheduled job runs next. Pure; times are nanoseconds since the epoch.
 
 The five fields of crontab(5), or @hourly, @daily, @weekly, @monthly, @yearly. When both day fields are restricted (they
 do not begin with `*`), a day that satisfies either of them counts.
+
+The zone is UTC, unless the expression begins with one: `CRON_TZ=Europe/Berlin 30 2 * * *`. A time that daylight saving
+skips is due as if the clocks had not changed yet, and a time that it repeats is due the first time. A schedule for all
+24 hours means an interval, so it also runs through the repeated hour.
 """
 
 from __future__ import annotations
 
 import calendar
 import datetime
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 from swarm_agent.model.times import SECOND
 
+_ZONE = re.compile(r"\s*(?:CRON_)?TZ=(\S*)")
+_EPOCH = datetime.datetime(1970, 1, 1)
 _MACROS = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -68,6 +75,12 @@ _FIELDS = (
 )
 
 
+def _load_zone(name: str) -> datetime.tzinfo:
+    from .zones import find_zone  # a worker does not need zoneinfo in its memory
+
+    return find_zone(name)
+
+
 @dataclass(frozen=True, slots=True)
 class Schedule:
     """A parsed cron expression: the minutes at which a job is due."""
@@ -78,19 +91,22 @@ class Schedule:
     months: frozenset[int]
     weekdays: frozenset[int]
     either_day: bool
+    zone: datetime.tzinfo = datetime.UTC
 
     @classmethod
     def parse(cls, text: str) -> Schedule:
-        """Parse an expression. Raises ValueError if a field is invalid or the date never occurs (31 February)."""
-        words = _MACROS.get(text.strip().lower(), text).split()
+        """Parse an expression. Raises ValueError for an invalid field or zone, or a date that never occurs."""
+        prefix = _ZONE.match(text)
+        zone, fields = (_load_zone(prefix[1]), text[prefix.end() :]) if prefix else (datetime.UTC, text)
+        words = _MACROS.get(fields.strip().lower(), fields).split()
         if len(words) != len(_FIELDS):
             raise ValueError(
                 f"{text!r} is not a schedule: {len(words)} fields instead of five "
-                "(minute, hour, day of month, month, day of week)"
+                "(minute, hour, day of month, month, day of week); a time zone comes first, as CRON_TZ=Europe/Berlin"
             )
         minutes, hours, days, months, weekdays = map(_Field.parse, _FIELDS, words)
         either = not words[2].startswith("*") and not words[4].startswith("*")
-        found = cls(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), either)
+        found = cls(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), either, zone)
         # A search of nine years from 1970 covers every day of the year and every weekday.
         if found.next_after(0) is None:
             raise ValueError(f"{text!r} never matches: no such day in any of these months")
@@ -104,15 +120,36 @@ class Schedule:
         """The last minute that is due after `start` and not after `now`; None when there is none."""
         return next(self._due(start, now, backward=True), None)
 
+    def iterate_between(self, start: int, end: int) -> Iterator[int]:
+        """Yield the minutes that are due after `start` and not after `end`, in order."""
+        return self._due(start, end, backward=False)
+
     def _due(self, start: int, end: int, *, backward: bool) -> Iterator[int]:
-        """The due minutes after `start` and not after `end`."""
         days = range(start - start % _DAY, end + 1, _DAY)
-        hours, minutes = sorted(self.hours, reverse=backward), sorted(self.minutes, reverse=backward)
-        for day in filter(self._is_due_on, reversed(days) if backward else days):
-            for hour in (day + number * _HOUR for number in hours):
-                if start - _HOUR < hour <= end:
-                    times = (hour + number * _MINUTE for number in minutes)
-                    yield from (at for at in times if start < at <= end)
+        for day in reversed(days) if backward else days:
+            local_days = (day,) if self.zone is datetime.UTC else (day - _DAY, day, day + _DAY)
+            first, last = max(day, start + 1), min(day + _DAY - 1, end)
+            found: set[int] = set()
+            for local_day in filter(self._is_due_on, local_days):
+                found.update(at for at in self._list_times(local_day) if first <= at <= last)
+            yield from sorted(found, reverse=backward)
+
+    def _list_times(self, local_day: int) -> list[int]:
+        """Return the due times of a day of the zone's calendar."""
+        on_clock = [local_day + hour * _HOUR + minute * _MINUTE for hour in self.hours for minute in self.minutes]
+        offset = self._read_offset(local_day)
+        if offset == self._read_offset(local_day + _DAY, fold=1):  # the clocks do not change
+            return [at - offset for at in on_clock]
+        times = [at - self._read_offset(at) for at in on_clock]
+        if len(self.hours) == 24:
+            times += [at - min(self._read_offset(at), self._read_offset(at, fold=1)) for at in on_clock]
+        return times
+
+    def _read_offset(self, on_clock: int, fold: int = 0) -> int:
+        """Return how far the zone is ahead of UTC. Within a change, `fold` 0 gives the old offset and 1 the new one."""
+        moment = _EPOCH + datetime.timedelta(seconds=on_clock // SECOND)
+        offset = self.zone.utcoffset(moment.replace(fold=fold)) or datetime.timedelta()
+        return int(offset.total_seconds()) * SECOND
 
     def _is_due_on(self, day: int) -> bool:
         date = datetime.datetime.fromtimestamp(day // SECOND, datetime.UTC)

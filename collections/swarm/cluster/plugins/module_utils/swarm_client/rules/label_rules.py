@@ -39,6 +39,11 @@ class Place(enum.Enum):
     HOST = "the agent's own things on a host"
 
 
+def has_zone(schedule: str) -> bool:
+    """Whether a cron expression names its time zone."""
+    return schedule.lstrip().startswith(("CRON_TZ=", "TZ="))
+
+
 class Label(NamedTuple):
     """One row of the table. A name has a row for each of its places."""
 
@@ -47,9 +52,12 @@ class Label(NamedTuple):
     level: int = 1  # the cluster's feature level from which it may be set
     levels_by_value: tuple[tuple[str, int], ...] = ()  # the values that need another level
     is_internal: bool = False  # the programs set it
+    level_with_zone: int = 0  # of a schedule: the level that a time zone needs
 
     def level_for(self, value: str) -> int:
         """The feature level that the label needs with this value. A repository may end with a slash."""
+        if self.level_with_zone and has_zone(value):
+            return self.level_with_zone
         return dict(self.levels_by_value).get(value.strip().rstrip("/"), self.level)
 
 

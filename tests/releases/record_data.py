@@ -135,6 +135,18 @@ def add_history(manager):
     manager.docker("secret rm gone_key")
 
 
+def add_failed_run(manager):
+    """A job whose run has failed. Releases before 0.8 keep only its task."""
+    manager.docker("service create -d --name failing --mode replicated-job --restart-condition none alpine false")
+    eventually(lambda: "Failed" in manager.docker("service ps failing").out, timeout=120)
+
+
+def add_log_purge(manager):
+    """Releases before 0.8 lack the call."""
+    url = "http://agent/swarm-agent/v1/logs?stack=gone"
+    run(["curl", "-s", "--unix-socket", str(manager.socket()), "-X", "DELETE", url])
+
+
 def add_variable(manager):
     """A stack's variable. Releases before 0.7 lack the call."""
     body = json.dumps({"Set": {"PASSWORD": {"Data": "pa$$\n", "Files": [".env"]}}, "User": "recorder"})
@@ -205,6 +217,8 @@ def record(commit, lab):
         stack.enter_context(routers(manager, [worker]))
         add_volume_and_route(manager)
         add_history(manager)
+        add_failed_run(manager)
+        add_log_purge(manager)
         add_variable(manager)
         add_access_key(manager)
         add_receiver(manager)

@@ -18,6 +18,7 @@ from swarm_agent.model.kinds import Kind
 from swarm_agent.model.network.rows import ROUTER_PORTS
 from swarm_agent.model.objects import Config, Network, Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import ContainerSpec, Mount, ServiceSpec
 from swarm_agent.model.stack.access import AccessKey
@@ -66,6 +67,7 @@ OF_STACKS: dict[Kind, Callable[[Reader, Any], str]] = {
     KeptService: lambda reader, kept: stack_of(reader, reader.get(Deployment, kept.deployment_id)),
     Retired: lambda reader, retired: stack_of(reader, retired.secret or retired.config),
     Variable: lambda _, variable: variable.stack,
+    EndRecord: lambda _, record: record.stack,
 }
 """The kinds that stacks have. All others are the cluster's."""
 

@@ -20,6 +20,7 @@ from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, No
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.routing.certificates import Certificate, Issuers
 from swarm_agent.model.routing.router_state import RouterState
+from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import CAConfig, TaskDefaults
 from swarm_agent.model.stack.access import AccessKey, Grant
@@ -208,6 +209,7 @@ SHOWN: dict[Kind, Callable[[Scope, Any], Any]] = {
     KeptService: _whole,
     Retired: _retired,
     Variable: _whole,
+    EndRecord: _whole,
     # The cluster's kinds.
     FeatureLevel: _whole,
     Cluster: _cluster,

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history, log_purges
 from swarm_agent.manager.control import levels, secrets
+from swarm_agent.manager.ends import records as end_records
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.stack.deployments import (
@@ -80,6 +81,7 @@ async def forget(context: Context) -> Response:
 
 def _forget_stack(tx: Tx, stack: str) -> None:
     history.forget(tx, stack)
+    end_records.forget_stack(tx, stack)
     if levels.current(tx) >= V0_8:
         log_purges.order_purge(tx, stack, RNG, forgotten=True)
 

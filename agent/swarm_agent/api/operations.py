@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import page_tokens, routes, services
 from swarm_agent.manager.control.lookup import candidates, find
-from swarm_agent.manager.explain import ClusterFacts, explain
+from swarm_agent.manager.explain import ClusterFacts, add_timeline, explain, explain_removed
 from swarm_agent.manager.orchestrator.rebalance import simulate_moves
 from swarm_agent.manager.orchestrator.rebalancer import set_requests
 from swarm_agent.manager.orchestrator.tasks import age_order
@@ -39,10 +39,17 @@ _KINDS: dict[str, type[Service] | type[Task] | type[Node]] = {"service": Service
 async def explain_object(context: Context) -> Response:
     """Explain the current state of a service, task or node."""
     view = await context.store.read()
-    obj = resolve(view, context.term, context.request.query.get("kind", ""))
+    kind = context.request.query.get("kind", "")
+    try:
+        obj = resolve(view, context.term, kind)
+    except NotFound:
+        if (removed := explain_removed(view, context.term, kind, time.time_ns())) is None:
+            raise
+        return json_response(removed)
     facts, of_volumes = ClusterFacts(view), facts_about(view, obj)
     # Run in a thread: with 100,000 tasks this would block the event loop for too long.
     told = await asyncio.to_thread(explain, facts, obj, time.time_ns())
+    told = add_timeline(view, told, obj, time.time_ns())
     return json_response(replace(told, facts=told.facts + of_volumes + status.sentences(view, obj, time.time_ns())))
 
 

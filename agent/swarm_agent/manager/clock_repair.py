@@ -26,6 +26,7 @@ from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.backup.proofs import ProofState
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.routing.certificates import Certificate
+from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.service.extensions import schedule
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volume.volumes import Volume
@@ -54,6 +55,7 @@ PAST: dict[type[Any], tuple[str, ...]] = {
         "updated_at", "scheduled_to", "covered_to", "job.started_at", "offsite.ended_at", "offsite.checked_at",
         "offsite.behind_since",
     ),
+    EndRecord: ("started_at", "first_at", "ended_at"),
     Offsite: ("claimed_at",),
     ProofState: ("updated_at", "counted_from", "tried_at", "run.started_at"),
     Certificate: ("updated_at",),

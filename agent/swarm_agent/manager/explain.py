@@ -9,15 +9,24 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from swarm_agent.model.host.checks import PROGRESS, causes_of_silence, meaning_of, reason_for, shows_peer_runs, worded
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.service.explanation import Explanation, HistoryStep, NodeVerdict
 from swarm_agent.model.service.extensions import CRON, dependencies, schedule
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.words import counted
 
+from .ends.causes import collect_facts, find_cause
+from .ends.records import build_record
+from .ends.retention import sort_records
+from .ends.timeline import build_timeline, describe_record
+from .ends.words import describe_end
 from .orchestrator.attempts import should_restart
 from .orchestrator.defaults import restart_policy
 from .orchestrator.tasks import Cause, SlotKey, age_order, histories, is_waiting, iteration_of, predecessors, restart_ns
@@ -44,6 +53,9 @@ MAX_HISTORY = 20
 
 FAULTS_SHOWN = 10
 """Maximum number of failed checks in an explanation."""
+
+SHORT_ID = 12
+"""Characters of an id that name a task which is no longer stored."""
 
 WAITING_SHOWN = 3
 """Maximum number of distinct reasons shown for a service's waiting tasks."""
@@ -198,6 +210,8 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
             return f"node {node or 'of the previous task'} had more than its share of tasks (rebalancing)"
         case Cause.VOLUME:
             return "a volume of the previous task moved, or got other data"
+        case Cause.RESTART if before is not None and before.status.end and (cause := find_cause(before)):
+            return f"the previous task ended on node {node}: it {describe_end(collect_facts(before, cause))}"
         case Cause.RESTART if before is not None:
             what = f"{before.status.state}{': ' + before.status.err if before.status.err else ''}"
             return f"the previous task ended on node {node}: {what}" if node else f"the previous task ended: {what}"
@@ -294,8 +308,8 @@ def _schedule_facts(service: Service, now: int) -> list[str]:
     following = plan.next_after(now)
     last = service.job_status.last_execution if service.job_status is not None else ""
     return [
-        f"schedule {service.spec.labels[CRON]!r} (UTC): next run {rfc3339(following) if following else 'never'}, "
-        f"last run {last or 'none yet'}"
+        f"schedule {service.spec.labels[CRON]!r} ({plan.zone}): "
+        f"next run {rfc3339(following) if following else 'never'}, last run {last or 'none yet'}"
     ]
 
 
@@ -348,3 +362,30 @@ def explain(facts: ClusterFacts, obj: Service | Task | Node, now: int) -> Explan
     if isinstance(obj, Task):
         return _explain_task(facts, obj, now)
     return _explain_node(facts, obj, now)
+
+
+# --- the past --------------------------------------------------------------------------------------------------------
+
+
+def add_timeline(view: Reader, told: Explanation, obj: Service | Task | Node, now: int) -> Explanation:
+    """Return the explanation with a service's timeline, or with a task's end."""
+    if isinstance(obj, Service):
+        stack = stack_in(obj.spec.labels)
+        return replace(told, stack=stack, timeline=build_timeline(view, obj.spec.name, stack, now))
+    if isinstance(obj, Task) and (cause := find_cause(obj)) is not None:
+        record = build_record(view, obj, cause)
+        return replace(told, stack=record.stack, timeline=[describe_record(record)])
+    return told
+
+
+def explain_removed(view: Reader, term: str, kind: str, now: int) -> Explanation | None:
+    """Explain a service or a task of which only records are left. Returns None if there are none."""
+    if kind in ("", "service") and (records := sort_records(view.find(EndRecord, service=term))):
+        last = records[-1]
+        timeline = build_timeline(view, term, last.stack, now)
+        return Explanation("service", last.service_id, term, ["it was removed"], stack=last.stack, timeline=timeline)
+    for record in view.all(EndRecord) if kind in ("", "task") and len(term) >= SHORT_ID else ():
+        for id_ in (it for it in (record.task_id, record.first_task_id) if it.startswith(term)):
+            timeline = [describe_record(record)]
+            return Explanation("task", id_, record.service, ["it was removed"], stack=record.stack, timeline=timeline)
+    return None

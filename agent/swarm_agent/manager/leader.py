@@ -24,6 +24,7 @@ from .clock_repair import ClockRepair
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
 from .encryption_switch import EncryptionSwitch
+from .ends.sweeper import EndSweeper
 from .feeds import Feed
 from .gossip_keys import GossipKeys
 from .images import loop as image_loop
@@ -95,6 +96,7 @@ class Leader:
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),
             RunSweeper(store),
+            EndSweeper(store, clock=clock),
             VolumeLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),

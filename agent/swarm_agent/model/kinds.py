@@ -19,6 +19,7 @@ from .routing.certificates import Certificate, Issuers
 from .routing.router_state import RouterState
 from .routing.routes import is_router, routing
 from .service.depends_on import STACK
+from .service.ends import EndRecord
 from .service.runs import is_run
 from .stack.access import AccessKey
 from .stack.deployments import Deployment, KeptService, Retired
@@ -143,6 +144,9 @@ KINDS: dict[Kind, Traits] = {
     AlertReceiver: Traits(listed=False),
     AccessKey: Traits(indexes={NAME: lambda key: _key(key.name.lower())}, listed=False),
     Variable: Traits(indexes={"stack": lambda variable: (variable.stack,)}, listed=False),
+    EndRecord: Traits(
+        indexes={"service": lambda end: (end.service,), "stack": lambda end: _key(end.stack)}, listed=False
+    ),
     LogPurge: Traits(listed=False),
     Certificate: Traits(),
     Issuers: Traits(listed=False),

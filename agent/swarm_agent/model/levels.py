@@ -15,7 +15,8 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | access keys; the variables of stacks; the ancestors of a deployment's commit |
 | | | the early transfer of images |
 | 6 | 0.8 | checks of a new version's answers; the switch of all replicas at once; the inputs of a deployment |
-| | | routes below a stripped route |
+| | | routes below a stripped route; the search and the purge of kept logs |
+| | | the record of ends and runs; time zones of schedules |
 """
 
 from __future__ import annotations

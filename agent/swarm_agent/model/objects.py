@@ -171,6 +171,15 @@ class PortStatus(Object, frozen=True):
     ports: list[PortConfig] = []
 
 
+class ObservedEnd(Object, frozen=True):
+    """What a host saw when a task's container ended (worker/ending.py). Swarm has no such field."""
+
+    cause: str = ""  # one of ends.OF_HOSTS; empty if the managers had asked for the stop
+    killed: bool = False  # it got SIGKILL when its grace period was over
+    undrained: bool = False  # it got the stop signal while connections were still busy
+    lost_process: bool = False  # the kernel had killed one of its other processes for memory
+
+
 class TaskStatus(Object, frozen=True):
     """A task's observed status. `err` is the text that `docker service ps` shows."""
 
@@ -181,6 +190,7 @@ class TaskStatus(Object, frozen=True):
     container_status: ContainerStatus | None = None
     port_status: PortStatus = always(PortStatus)
     written: list[str] = []  # some files that the task has written to its content (project_folders.py)
+    end: ObservedEnd | None = None  # from level 6 on
 
 
 class VolumeClaim(Object, frozen=True):
@@ -235,6 +245,9 @@ class Task(Stored, frozen=True):
     on_trial: bool = msgspec.field(default=False, name="_OnTrial")
     # Its service had routes when the task was asked to stop. `service_labels` may be older than them.
     was_routed: bool = msgspec.field(default=False, name="_WasRouted")
+    # From level 6 on: why the leader stopped it (ends.EndCause), and whether an `EndRecord` has its end.
+    stop_cause: str = msgspec.field(default="", name="_StopCause")
+    is_recorded: bool = msgspec.field(default=False, name="_IsRecorded")
 
     @property
     def name(self) -> str:

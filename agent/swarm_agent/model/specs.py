@@ -423,3 +423,9 @@ class SwarmSpec(Object, frozen=True):
     ca_config: CAConfig = always(CAConfig)
     task_defaults: TaskDefaults = always(TaskDefaults)
     encryption_config: EncryptionConfig = always(EncryptionConfig)
+
+
+def read_memory_limit(spec: TaskSpec) -> int:
+    """Return a task's memory limit in bytes; 0 if it has none."""
+    limits = spec.resources.limits if spec.resources is not None else None
+    return limits.memory_bytes if limits is not None else 0

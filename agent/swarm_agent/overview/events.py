@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from swarm_agent.manager.ends.words import describe_failure
 from swarm_agent.manager.events import Event
 from swarm_agent.manager.orchestrator.tasks import Cause, age_order, histories, predecessors
 from swarm_agent.model import times
@@ -123,6 +124,6 @@ def _of_group(view: Reader, first: Task, replaced: Task, count: int) -> EventRow
         kind, text = "move", f"{what} moved away from {host} {_MOVES[Cause(first.cause)]}"
     else:
         verb = "are" if count > 1 else "is"
-        kind, text = "failure", f"{what} failed on {host} and {verb} replaced: {replaced.status.err}"
+        kind, text = "failure", f"{what} failed on {host} and {verb} replaced: {describe_failure(replaced)}"
     id_ = f"{at}.{first.id}"
     return EventRow(id=id_, time=at, text=text, kind=kind, service=first.service_id, node=replaced.node_id)

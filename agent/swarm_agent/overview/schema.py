@@ -90,6 +90,7 @@ class ServiceRow(Shape, frozen=True):
     ports: list[Port]
     updated: str
     update: UpdateState | None = None
+    schedule: str = ""  # of a scheduled job
 
 
 class TaskBlock(Shape, frozen=True):
@@ -104,6 +105,7 @@ class TaskBlock(Shape, frozen=True):
     since: str
     error: str
     container: str
+    end: str  # why it has ended, with the remedy; empty if it has not, or if `error` says all
 
 
 class MoveRow(Shape, frozen=True):
@@ -273,9 +275,40 @@ class UpdateProgress(UpdateState, frozen=True):
     started: str
 
 
+class TimelineRow(Shape, frozen=True):
+    """A `TimelineEntry` of model/service/ends.py."""
+
+    time: str
+    first_time: str
+    kind: str
+    cause: str
+    text: str
+    remedy: str
+    failed: bool
+    count: int
+    log_tasks: list[str]
+
+
+class RunRow(Shape, frozen=True):
+    """A `ListedRun` of model/service/ends.py."""
+
+    number: int | None
+    result: str
+    started_at: str
+    seconds: float
+    exit_code: int | None
+    cause: str
+    text: str
+    remedy: str
+    task_id: str
+    host: str
+    count: int
+    first_time: str
+
+
 class ServicePage(Shape, frozen=True):
     """`reach`: addresses from outside, and names inside the cluster. `why`: see `swarmctl explain`.
-    `data_warnings`: about its volumes that are not managed."""
+    `data_warnings`: about its volumes that are not managed. `timeline` and `runs`: newest first."""
 
     id: str
     name: str
@@ -286,6 +319,9 @@ class ServicePage(Shape, frozen=True):
     compose: str
     why: list[str]
     data_warnings: list[str]
+    timeline: list[TimelineRow]
+    runs: list[RunRow]
+    next_run: str
 
 
 class TrafficCharts(Shape, frozen=True):

@@ -6,15 +6,20 @@ from collections.abc import Iterable
 
 from msgspec.structs import asdict
 
+from swarm_agent.manager.ends.records import is_recording
+from swarm_agent.manager.ends.timeline import build_timeline
 from swarm_agent.manager.explain import ClusterFacts, state_of, why_made
+from swarm_agent.manager.job_runs import list_runs
 from swarm_agent.manager.orchestrator.tasks import age_order, is_dirty, predecessors
 from swarm_agent.manager.predicates import ACTIVE, is_live, is_running, mode_of
 from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.service.ends import JobRuns
+from swarm_agent.model.service.runs import is_run, stack_in
 from swarm_agent.store.view import Reader
 
 from .compose import compose, network_name
-from .schema import ServicePage, Slot, TaskStory, UpdateProgress
+from .schema import RunRow, ServicePage, Slot, TaskStory, TimelineRow, UpdateProgress
 from .services import block, ports_of
 
 HISTORY = 10
@@ -26,6 +31,8 @@ def service_page(
 ) -> ServicePage:
     """Build the page. `why`: the service's explanation. `redact_env`: hide the values of environment variables."""
     slots = facts.of_service(service.id)
+    timeline = build_timeline(view, service.spec.name, stack_in(service.spec.labels), now)
+    job = list_runs(view, service, now) if is_recording(view) and not is_run(service) else JobRuns()
     return ServicePage(
         id=service.id,
         name=service.spec.name,
@@ -36,6 +43,9 @@ def service_page(
         compose=compose(view, service, redact_env=redact_env),
         why=why,
         data_warnings=[warning.text for warning in warnings_of(view, service)],
+        timeline=[TimelineRow(**asdict(entry)) for entry in reversed(timeline)],
+        runs=[RunRow(**asdict(run)) for run in reversed(job.runs)],
+        next_run=job.next_at,
     )
 
 

@@ -8,12 +8,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from swarm_agent.manager.ends.causes import find_cause
+from swarm_agent.manager.ends.words import describe_failure, describe_task_end
 from swarm_agent.manager.orchestrator.attempts import finished_slots, should_restart
 from swarm_agent.manager.orchestrator.tasks import (
     Cause,
     age_order,
     by_slot,
     changed_ns,
+    created_ns,
     ended_by_itself,
     histories,
     is_waiting,
@@ -35,7 +38,8 @@ from swarm_agent.manager.predicates import (
 )
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.extensions import follows_compose
+from swarm_agent.model.service.ends import OF_MEMORY
+from swarm_agent.model.service.extensions import CRON, follows_compose
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.kept_folders import is_in_scratch
@@ -43,10 +47,17 @@ from swarm_agent.model.volume.project_folders import MAX_WRITTEN
 from swarm_agent.store.view import Reader
 from swarm_client.rules.words import counted
 
+from .jobs import find_job_problem
 from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 
 STABLE_PERIOD = 30 * SECOND
 """A task that replaced a failed one must run for this long before the service counts as healthy again."""
+
+RELAPSE_PERIOD = 3600 * SECOND
+"""Tasks keep failing if a slot's second failure comes within this time."""
+
+MEMORY_PERIOD = 600 * SECOND
+"""How long a kill for memory is a problem. The program cannot log it, so it must last until a notification is sent."""
 
 REPEAT_PERIOD = 3600 * SECOND
 REPEATS = 'it exits with code 0 and is restarted; write restart: "no" if it should run once, or else restart: always'
@@ -96,10 +107,14 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
         ports=ports_of(service),
         updated=service.updated_at,
         update=UpdateState(state=status.state, message=status.message) if status and status.state else None,
+        schedule=service.spec.labels.get(CRON, ""),
     )
     restarted = _after_crashes(service, tasks) if failed is not None and not mode.is_job else []
     steady = max(map(_steady_from, restarted), default=0)
     text, reason = _problem(view, service, live, failed, wanted - running, flapping=steady > now)
+    text, reason = find_job_problem(view, service) or (text, reason)
+    if not text and failed is not None and (until := _warns_of_memory_until(service, failed)) > now:
+        text, reason, steady = "a task ran out of memory", describe_failure(failed), until
     if not text and (until := _repeats_until(service, tasks)) > now:
         text, reason, steady = "it runs again and again", REPEATS, until
     if not text and (files := _doomed_files(service, live)):
@@ -112,6 +127,12 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
         kind="service", id=service.id, name=service.spec.name, text=text, reason=reason, severity=severity
     )
     return ServiceSummary(row, shown, problem, recheck_at=steady if steady > now else 0)
+
+
+def _warns_of_memory_until(service: Service, failed: Task) -> int:
+    """Until when this failure is a problem; 0 unless it was a kill for memory that the present spec may repeat."""
+    counts = find_cause(failed) in OF_MEMORY and failed.spec == service.spec.task_template
+    return changed_ns(failed) + MEMORY_PERIOD if counts and service.job_status is None else 0
 
 
 def _doomed_files(service: Service, live: Sequence[Task]) -> list[str]:
@@ -141,6 +162,7 @@ def block(task: Task) -> TaskBlock:
         since=task.status.timestamp,
         error=task.status.err,
         container=task.container_id[:12],
+        end=describe_task_end(task),
     )
 
 
@@ -185,7 +207,13 @@ def _after_crashes(service: Service, tasks: Sequence[Task]) -> list[Task]:
     restarted = [task for task in tasks if task.cause == Cause.RESTART and is_live(task) and is_running(task)]
     before = predecessors(histories(service, tasks).values()) if restarted else {}
     pairs = [(before[task.id], task) for task in restarted if task.id in before]
-    return [task for old, task in pairs if old.status.state is TaskState.FAILED and old.spec == task.spec]
+    return [task for old, task in pairs if _is_relapse(old) and old.spec == task.spec]
+
+
+def _is_relapse(task: Task) -> bool:
+    """Whether the task has failed soon after it replaced one that had ended."""
+    is_early = changed_ns(task) - created_ns(task) < RELAPSE_PERIOD
+    return task.status.state is TaskState.FAILED and task.cause == Cause.RESTART and is_early
 
 
 def _steady_from(task: Task) -> int:
@@ -202,7 +230,7 @@ def _problem(
     status = service.update_status
     if status is not None and status.state in PAUSED_STATES:
         return "its update is paused", status.message
-    error = (failed.status.err or failed.status.message) if failed is not None else ""
+    error = (describe_failure(failed) or failed.status.message) if failed is not None else ""
     if flapping:
         return "its tasks keep failing", error
     if missing <= 0:

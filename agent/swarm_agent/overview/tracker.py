@@ -13,6 +13,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
 from swarm_agent.model.objects import Fault, Node, Service, Task
+from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.store.view import Change, Reader
 from swarm_client.rules.words import counted
@@ -106,6 +107,7 @@ class OverviewTracker:
         service_ids = dict.fromkeys(change.id for change in changes if change.kind is Service)
         task_versions = [task for change in changes if change.kind is Task for task in change[1:]]  # old and new
         service_ids |= dict.fromkeys(task.service_id for task in task_versions if task is not None)
+        service_ids |= dict.fromkeys((it.new or it.old).service_id for it in changes if it.kind is EndRecord)
         service_ids |= dict.fromkeys(id_ for id_, service in self._services.items() if 0 < service.recheck_at <= now)
         nodes = self._refresh_nodes(view, node_ids, now)
         services, tasks = self._refresh_services(view, service_ids, now)

@@ -42,6 +42,7 @@ class ContainerState(_Reply, frozen=True):
     error: str = ""
     started_at: str = ""
     health: Health | None = None
+    oom_killed: bool = msgspec.field(default=False, name="OOMKilled")
 
 
 class ContainerConfig(_Reply, frozen=True):

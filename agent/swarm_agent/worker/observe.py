@@ -55,6 +55,7 @@ class ContainerView:
     hostname: str = ""
     exposed: frozenset[int] = frozenset()  # TCP ports that the image or the service exposes
     macs: tuple[tuple[str, str], ...] = ()  # (IPv4 address, MAC) on each network, while it runs
+    oom_killed: bool = False  # once it has ended: the kernel has killed one of its processes for memory
 
     def status(self) -> objects.ContainerStatus:
         if self.life is ContainerPhase.RUNNING:
@@ -86,6 +87,7 @@ def view_of(container: Container) -> ContainerView:
         hostname=container.config.hostname,
         exposed=_exposed_tcp_ports(container),
         macs=tuple((one.ip_address, one.mac_address) for one in container.endpoints if one.mac_address),
+        oom_killed=state.oom_killed and life is ContainerPhase.ENDED,
     )
 
 

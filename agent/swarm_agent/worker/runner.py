@@ -27,9 +27,10 @@ from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.network.rows import EndpointRow, listeners_of, web_ports
-from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
+from swarm_agent.model.objects import Config, Network, Node, ObservedEnd, PortStatus, Secret, Task, TaskStatus
+from swarm_agent.model.service.ends import OF_MEMORY, EndCause
 from swarm_agent.model.service.extensions import START_WITHIN, follows_compose, start_within
-from swarm_agent.model.specs import ContainerSpec
+from swarm_agent.model.specs import ContainerSpec, read_memory_limit
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.project_folders import content_mounts, folder_images
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
@@ -37,10 +38,12 @@ from swarm_agent.volumes.local_volumes import LocalVolumes
 
 from . import container_config, firewall_errors, owners, start_period, subpaths, task_state, templates
 from .content import ContentCopies, as_volume
+from .ending import KILLED, judge_failure
 from .engine_calls import Container, Engine
 from .files import Confinement, FilesError, FileStore, MissingDependency, confinement, plan_files
 from .gotemplate import TemplateError
 from .log_limit import LogLimit
+from .memory_kills import MemoryKills
 from .merged_folders import MergedFolders
 from .observe import ContainerPhase, ContainerView, HealthState, default_gateway, endpoint_row, view_of
 from .pull import Puller
@@ -119,6 +122,7 @@ class RunnerContext:
     up: asyncio.Event = field(default_factory=asyncio.Event)
     secrets: dict[str, Secret] = field(default_factory=dict)
     configs: dict[str, Config] = field(default_factory=dict)
+    memory_kills: MemoryKills = field(default_factory=MemoryKills)
     complete: bool = False  # a manager has sent a complete assignment
     longest_grace: int | None = None  # seconds; caps each task's grace period while the host leaves the cluster
     background: set[asyncio.Task[None]] = field(default_factory=set)  # cancelled when the worker stops
@@ -137,6 +141,7 @@ class Runner:
         self.leaving = False
         self._awaited_since = math.inf  # monotonic; when the wait for its routed ports began
         self._fetching = False
+        self._was_killed = self._was_undrained = False  # see ObservedEnd
         self._changed = asyncio.Event()
         self._sequence = itertools.count(1)
         self._view_number = 0  # the sequence number of the inspection that `view` comes from
@@ -322,11 +327,25 @@ class Runner:
                 container_status=self.view.status() if self.view else self.status.container_status,
                 port_status=PortStatus(ports=list(self.view.ports) if self.view else []),
                 written=list(written),
+                end=self._observe_end(decision),
             )
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:
             log.info("task %s (%s): %s %s", self.task.id, self.task.name, decision.state, decision.err)
         self.host.changed(self)
+
+    def _observe_end(self, decision: Decision) -> ObservedEnd | None:
+        """Return what the reported state and error do not tell about the task's end."""
+        if decision.state is TaskState.SHUTDOWN and (self._was_killed or self._was_undrained):
+            return ObservedEnd(killed=self._was_killed, undrained=self._was_undrained)
+        is_flagged = self.view is not None and self.view.oom_killed
+        if decision.state is not TaskState.FAILED:
+            return ObservedEnd(lost_process=True) if is_flagged else None
+        kills, has_limit = self.host.memory_kills, read_memory_limit(self.task.spec) > 0
+        cause = judge_failure(self.facts(), decision.err, kills.count_recent(), has_limit=has_limit)
+        if cause is EndCause.HOST_MEMORY:
+            kills.note_shortage()
+        return ObservedEnd(cause=cause.value, lost_process=is_flagged and cause not in OF_MEMORY)
 
     async def _written(self) -> list[str]:
         try:
@@ -565,8 +584,9 @@ class Runner:
             if self.row.addresses and runs and not self.unhealthy:
                 began = time.monotonic()
                 routed = web_ports(self.row) or (ALL_PORTS if self.task.was_routed else ())
-                await until_drained(view.pid, grace / 2, routed)
+                self._was_undrained = not await until_drained(view.pid, grace / 2, routed) and grace > 0
                 grace = max(grace // 2, math.ceil(grace - (time.monotonic() - began)))
+        signalled = time.monotonic()
         try:
             await self.host.engine.stop(view.id, grace)
         except EngineRefusal as error:
@@ -574,7 +594,9 @@ class Runner:
                 log.warning("task %s: stop of container %s failed: %s", self.task.id, view.id[:12], error)
                 await self._engine_alive(error)
                 await asyncio.sleep(RETRY_SECONDS)
+        is_overdue = time.monotonic() - signalled >= grace
         await self.inspect()
+        self._was_killed = is_overdue and self.view is not None and self.view.exit_code == KILLED
 
     async def _withdraw(self) -> None:
         self.row = None

@@ -103,6 +103,7 @@ class Worker:
             volumes=self.volumes,
             is_wanted=self._is_wanted,
         )
+        self.memory_kills = self._host.memory_kills
         self._data_root = DATA_ROOT
         self.knows_data_root = False  # until the engine has named it
         self.engine_is_late = False  # whether the last `describe` ran out of patience

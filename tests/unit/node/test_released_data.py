@@ -16,7 +16,7 @@ from swarm_agent.identity.state import FORMAT, StateError, StateFolder
 from swarm_agent.manager.control import levels
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.kinds import BY_NAME, KINDS
-from swarm_agent.model.levels import CURRENT, V0_5, V0_7
+from swarm_agent.model.levels import CURRENT, V0_5, V0_7, V0_8
 from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
 from swarm_agent.model.requests import RestoreRequest
 from swarm_agent.model.routing.route_messages import RouteTable
@@ -96,6 +96,7 @@ def test_every_recorded_release_is_tested_and_has_every_kind(release):
         set() if LEVELS[release.name] > V0_5 else {"deployment", "kept service", "retired", "image", "alert receiver"}
     )
     expected -= set() if LEVELS[release.name] >= V0_7 else {"offsite", "backup proof", "variable", "access key"}
+    expected -= set() if LEVELS[release.name] >= V0_8 else {"end record", "log purge"}
     assert expected <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
 
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.events import History
 from swarm_agent.manager.orchestrator.tasks import Cause
 from swarm_agent.model import times
-from swarm_agent.model.objects import Node, NodeStatus, Service, Task, TaskStatus, UpdateStatus
+from swarm_agent.model.objects import Node, NodeStatus, ObservedEnd, Service, Task, TaskStatus, UpdateStatus
 from swarm_agent.model.specs import ContainerSpec, Replicated, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.overview.schema import OverviewChange
@@ -126,8 +126,22 @@ async def test_a_lost_host_and_its_tasks_are_explained(world: World) -> None:
     }
 
 
+@pytest.mark.parametrize(("cause", "problems"), [("exit", []), ("host-memory", ["a task ran out of memory"])])
+async def test_one_crash_is_a_problem_only_if_memory_ran_out(world: World, cause: str, problems: list[str]) -> None:
+    spec = world.get(Service, "web").spec.task_template
+    status = TaskStatus(timestamp=OLD, state=TaskState.FAILED, err="exit code 137", end=ObservedEnd(cause=cause))
+    failed = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN, spec=spec, status=status)
+    new = world.task("t3", 2, "n2", cause=Cause.RESTART, spec=spec)
+    await world.put(failed, replace(new, status=replace(new.status, timestamp=times.now())))
+    world.look()
+    found = world.tracker.summary.problems
+    assert [one.text for one in found] == problems and all("mem_limit" in one.reason for one in found)
+    world.tracker.update(world.store.view(), [], now=time.time_ns() + 601 * times.SECOND, has_leader=True)
+    assert world.tracker.summary.problems == []
+
+
 async def test_failing_tasks_stay_a_problem_while_they_are_restarted(world: World) -> None:
-    failed = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN)
+    failed = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN, cause=Cause.RESTART)
     failed = replace(failed, status=TaskStatus(timestamp=OLD, state=TaskState.FAILED, err="exit code 1"))
     new = world.task("t3", 2, "n2", cause=Cause.RESTART)
     await world.put(failed, replace(new, status=replace(new.status, timestamp=times.now())))
@@ -143,7 +157,7 @@ async def test_failing_tasks_stay_a_problem_while_they_are_restarted(world: Worl
 @pytest.mark.parametrize(("state", "image"), [(TaskState.REJECTED, "new"), (TaskState.FAILED, "old")])
 async def test_a_failure_whose_cause_has_gone_is_no_problem(world: World, state: TaskState, image: str) -> None:
     spec_before, spec_now = (TaskSpec(container_spec=ContainerSpec(image=it)) for it in (image, "new"))
-    failed = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN, spec=spec_before)
+    failed = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN, spec=spec_before, cause=Cause.RESTART)
     new = world.task("t3", 2, "n2", cause=Cause.RESTART, spec=spec_now)
     await world.put(
         replace(failed, status=TaskStatus(timestamp=OLD, state=state, err="it failed")),

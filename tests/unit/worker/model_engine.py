@@ -25,6 +25,7 @@ class Box:
     started: bool = False
     running: bool = False
     exit_code: int = 0
+    oom_killed: bool = False
     starts: int = 0
     mounts: list[dict[str, Any]] = field(default_factory=list)
 
@@ -110,6 +111,7 @@ class ModelEngine:
             status="running" if box.running else "exited" if box.started else "created",
             running=box.running,
             exit_code=box.exit_code,
+            oom_killed=box.oom_killed,
             started_at=STARTED if box.started else "",
         )
         seen = api.Container(box.id, box.name, state, api.ContainerConfig(labels=box.labels))

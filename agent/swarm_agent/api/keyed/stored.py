@@ -24,6 +24,7 @@ from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.routes.status import route_list
 from swarm_agent.manager.volumes.records import find_volume
 from swarm_agent.model import times
+from swarm_agent.model.errors import NotFound
 from swarm_agent.model.objects import Config, Network, Node, Secret, Service
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.volume.volume_api import AdoptRequest
@@ -55,7 +56,10 @@ def _unlimited(context: Context) -> Context:
 
 
 async def _explain(key: AccessKey, usual: Handler, context: Context) -> Response:
-    subject = operations.resolve(context.store.view(), context.term, context.request.query.get("kind", ""))
+    try:
+        subject = operations.resolve(context.store.view(), context.term, context.request.query.get("kind", ""))
+    except NotFound:
+        return await usual(context)  # the key's own records may know it
     if isinstance(subject, Node):
         raise administrators_only(key, "explaining a host")
     request = replace(context.request, query={"kind": subject.KIND})

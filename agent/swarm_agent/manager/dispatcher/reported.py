@@ -16,6 +16,7 @@ from swarm_agent.model import levels
 from swarm_agent.model.host import disks, reboots
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.report.encryption_stages import MAX_SILENT
+from swarm_agent.model.service.ends import OF_HOSTS
 from swarm_agent.model.session import DataPath, Hello
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
 from swarm_client.rules.words import one_line
@@ -63,6 +64,9 @@ def status(report: TaskStatus, stamp: str) -> TaskStatus:
     wrong = any(not 0 <= port.published_port < 65536 or not 0 < port.target_port < 65536 for port in ports)
     if wrong or len(ports) > MAX_PORTS or any(len(port.name) > MAX_TEXT for port in ports):
         raise ValueError("the task's status has invalid ports")
+    if (end := report.end) is not None:
+        known = replace(end, cause=end.cause if end.cause in OF_HOSTS else "")
+        report = replace(report, end=known if report.state.is_terminal else None)
     written = list(map(_truncate, report.written[:MAX_WRITTEN]))
     return replace(
         report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err), written=written

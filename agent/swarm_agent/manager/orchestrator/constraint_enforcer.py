@@ -11,11 +11,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.ends.records import is_recording
 from swarm_agent.manager.predicates import is_active, is_live, occupies_node
 from swarm_agent.manager.scheduler import generic_resources
 from swarm_agent.manager.scheduler.node_set import NodeInfo
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service import constraints
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.view import Reader
 
@@ -31,7 +33,7 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
     if node is None or not is_active(node):
         return []
     counted = NodeInfo(node)
-    rejected = []
+    rejected, cause = [], EndCause.PLACEMENT.value if is_recording(reader) else ""
     for task in sorted(reader.find(Task, node_id=node_id), key=age_order):
         if not is_live(task) or not occupies_node(task):
             continue
@@ -39,7 +41,7 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
             counted.add(task)
             continue
         status = replace(task.status, timestamp=now, state=TaskState.REJECTED, message=MESSAGE, err=ERROR)
-        rejected.append(replace(task, status=status))
+        rejected.append(replace(task, status=status, stop_cause=cause))
     return rejected
 
 

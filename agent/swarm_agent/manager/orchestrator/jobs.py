@@ -13,7 +13,8 @@ iteration. Two labels decide the edge cases:
     swarm.job.overlap  the previous run is still active: `skip` this time (the default), or `replace` the old run
 
 `Service.scheduled_to` records how far the schedule was processed, so a new leader finds the missed runs. A service
-update takes effect with the next run; a forced update runs at once.
+update takes effect with the next run; a forced update runs at once. Each run's result is recorded, and so is each due
+time that starts none (recording.py).
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from collections.abc import Mapping, Sequence
 from swarm_agent.manager.predicates import evicts_tasks, has_ended, is_live
 from swarm_agent.model.objects import JobStatus, Task, Version
 from swarm_agent.model.service.cron import Schedule
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import MISSED, OVERLAP, schedule
 from swarm_agent.model.service.runs import is_run
 from swarm_agent.model.specs import ReplicatedJob
@@ -32,6 +34,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 
 from .attempts import should_restart
 from .reaper import reap_history
+from .recording import record_misses, record_run
 from .restart import heal
 from .runs import plan_run
 from .service_plan import ServicePlan
@@ -40,17 +43,38 @@ from .tasks import Cause, iteration_of
 ON_TIME = 60 * SECOND
 """A run that is at most this late does not count as missed. This allows for a leader change."""
 
+MAX_MISSES = 10_000
+"""Missed times that one plan counts. A clock that jumps by years must not hold up the leader."""
+
 
 def plan_job(plan: ServicePlan) -> None:
     """Plan one reconciliation step for a job of either mode."""
     if is_run(plan.service):
         plan_run(plan)
         return
+    before = iteration_of(plan.service)
     released = _follow_schedule(plan)
     present = iteration_of(plan.service)
-    plan.remove([it for it in plan.tasks.values() if it.job_iteration and it.job_iteration.index != present])
+    _end_earlier_runs(plan, EndCause.RERUN if present == before else EndCause.NEXT_RUN)
     (_plan_global if plan.mode.is_per_node else _plan_replicated)(plan, released)
+    if released and not plan.more and not any(map(_may_go_on, plan.tasks.values())):
+        record_run(plan, present, EndCause.NO_HOST)
     reap_history(plan)
+
+
+def _end_earlier_runs(plan: ServicePlan, cause: EndCause) -> None:
+    runs: dict[int, list[Task]] = {}
+    for task in plan.tasks.values():
+        if task.job_iteration is not None and task.job_iteration.index != iteration_of(plan.service):
+            runs.setdefault(task.job_iteration.index, []).append(task)
+    for number, tasks in sorted(runs.items()):
+        record_run(plan, number, cause)
+        plan.remove(tasks, cause)
+
+
+def _may_go_on(task: Task) -> bool:
+    """Whether a task keeps its run open. One that has failed stays live until its restart is decided."""
+    return is_live(task) and task.status.state is not TaskState.COMPLETE
 
 
 def _plan_replicated(plan: ServicePlan, released: bool) -> None:
@@ -59,7 +83,7 @@ def _plan_replicated(plan: ServicePlan, released: bool) -> None:
     total = concurrent if mode.total_completions is None else mode.total_completions
     for key, tasks in plan.while_room(plan.slots().items()):
         if isinstance(key, int) and key >= total:
-            plan.remove(tasks)
+            plan.remove(tasks, EndCause.SCALE)
         else:
             heal(plan, tasks)
     slots = plan.slots()
@@ -125,6 +149,11 @@ def _follow_schedule(plan: ServicePlan) -> bool:
     if due is not None:
         at, starts = due
         plan.change_service(scheduled_to=rfc3339(at))
+        missed = list(itertools.islice(cron.iterate_between(followed_to, at - 1 if starts else at), MAX_MISSES))
+        is_overlap = busy and not starts and plan.now - at <= ON_TIME
+        record_misses(plan, missed, EndCause.OVERLAP if is_overlap else EndCause.NO_LEADER)
+        if starts and plan.mode.is_per_node and not plan.eligible_nodes():
+            record_misses(plan, [at], EndCause.NO_HOST)
         if starts:
             present += 1
             job = JobStatus(job_iteration=Version(index=present), last_execution=plan.now_text)

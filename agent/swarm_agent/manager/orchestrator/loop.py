@@ -26,6 +26,7 @@ from swarm_agent.model.host.checks import Effect, effect_on
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.routing.routes import HOST
 from swarm_agent.model.routing.trials import TrialReport
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import DEPENDS_ON
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
@@ -38,6 +39,7 @@ from swarm_client.rules.words import counted
 from .constraint_enforcer import affects_placement, plan_enforcement
 from .jobs import plan_job
 from .reaper import reap_removed
+from .recording import record_ends
 from .reporting import Reporting
 from .service_plan import MAX_PLAN_CHANGES, ServicePlan
 from .services import plan_global, plan_replicated
@@ -61,6 +63,7 @@ _FILLING = (Cause.SCALE, Cause.NODE, Cause.JOB)
 
 def plan_service(plan: ServicePlan, memory: UpdateMemory, reports: Mapping[str, TrialReport]) -> None:
     """Plan one reconciliation step for a service of any mode. `reports`: those of the routers, by node id."""
+    record_ends(plan)
     reap_removed(plan)
     trial = TrialStep(plan, reports, memory.since)
     match plan.mode:
@@ -210,7 +213,8 @@ class Orchestrator:
                 is_current=self._reporting.is_current,
             )
             if service is None:
-                plan.remove(list(plan.tasks.values()))
+                record_ends(plan)
+                plan.remove(list(plan.tasks.values()), EndCause.REMOVAL)
                 reap_removed(plan)
             else:
                 memory = self._memory.setdefault(service_id, UpdateMemory(since=self._started))

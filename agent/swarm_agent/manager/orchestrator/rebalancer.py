@@ -25,6 +25,7 @@ from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.manager.scheduler.node_set import NodeSet
 from swarm_agent.model.host.reboots import is_rebooting
 from swarm_agent.model.objects import Cluster, Node, Service, Task
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import REBALANCE
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -180,7 +181,7 @@ class Rebalancer(SingleLoop):
             return ""
         start_first = update_config(service).order == "start-first"
         if not start_first:
-            plan.desire(task, TaskState.SHUTDOWN)
+            plan.desire(task, TaskState.SHUTDOWN, EndCause.REBALANCE)
         state = TaskState.RUNNING if start_first else TaskState.READY
         return plan.create_after(task, Cause.REBALANCE, desired_state=state).id
 

@@ -39,6 +39,7 @@ from swarm_agent.manager.predicates import (
 )
 from swarm_agent.model.host.reboots import is_rebooting
 from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
@@ -206,7 +207,7 @@ def _may_move(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause
 
 def _follow_volume(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Stop a task for the sake of its volume. The task did not fail, so no restart policy prevents its replacement."""
-    plan.desire(task, TaskState.SHUTDOWN)
+    plan.desire(task, TaskState.SHUTDOWN, EndCause.VOLUME)
     if not _is_covered(plan, task, tasks):
         plan.create_after(task, Cause.VOLUME, desired_state=TaskState.READY, update=task.update)
 
@@ -278,9 +279,10 @@ def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:
             key=lambda task: (task in serving, not task.standby, not is_drained(plan.node_of(task)), age_order(task))
         )
         kept = [*fresh, *(task for task in stale[-1:] if task in serving or not fresh)]
+    is_move = any(task.cause == Cause.REBALANCE for task in kept)
     for task in live:
         if task not in kept:
-            plan.desire(task, TaskState.SHUTDOWN)
+            plan.desire(task, TaskState.SHUTDOWN, EndCause.REBALANCE if is_move else None)
 
 
 def _serves(plan: ServicePlan, task: Task) -> bool:

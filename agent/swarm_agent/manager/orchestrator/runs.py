@@ -9,6 +9,7 @@ from functools import partial
 from swarm_agent.manager.predicates import evicts_tasks, has_ended, is_live
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.runs import DETACHED, LEASE, is_run, is_started
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import Store
@@ -30,7 +31,7 @@ def plan_run(plan: ServicePlan) -> None:
         plan.create(Cause.JOB, desired_state=TaskState.READY)
     for task in [it for it in plan.tasks.values() if is_live(it) and not has_ended(it)]:
         if (task.node_id and evicts_tasks(plan.node_of(task))) or loses_volume(plan, task):
-            plan.desire(task, TaskState.SHUTDOWN)
+            plan.desire(task, TaskState.SHUTDOWN, EndCause.VOLUME)  # a lost or drained node comes first
         elif is_started(plan.service) and not has_rival(plan, task):
             plan.desire(task, TaskState.COMPLETE)
 

@@ -17,10 +17,12 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import UpdatePhase, accepts_tasks, is_live, mode_of, update_state
+from swarm_agent.manager.ends.records import is_recording
+from swarm_agent.manager.predicates import UpdatePhase, accepts_tasks, is_live, mode_of, occupies_node, update_state
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, Task, UpdateStatus
 from swarm_agent.model.routing.routes import routing
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
@@ -28,7 +30,8 @@ from swarm_agent.store.tx import Tx
 from .attempts import count_attempts
 from .defaults import restart_policy
 from .dependencies import Gate, IsCurrent, Wait
-from .tasks import Cause, SlotKey, by_slot, is_dirty, may_run_on, new_task, slot_of, with_version_of
+from .stop_causes import choose_stop_cause
+from .tasks import Cause, SlotKey, by_slot, is_dirty, is_waiting, may_run_on, new_task, slot_of, with_version_of
 
 BATCH_SIZE = 200
 """Default number of changes per plan: SwarmKit's batch limit."""
@@ -60,6 +63,7 @@ class ServicePlan:
         self.service = service
         self.mode = mode_of(service.spec)
         self.cluster = tx.cluster()
+        self.is_recording = is_recording(tx)
         self.now = now
         self.now_text = rfc3339(now)
         self.more = False
@@ -181,16 +185,27 @@ class ServicePlan:
         self.tasks[task.id] = self.tx.update(replace(self.tasks[task.id], **fields))
         self._touch(task.id)
 
-    def desire(self, task: Task, state: TaskState) -> None:
-        """Advance a task's desired state. An earlier state is ignored, because desired states only advance."""
-        if state.rank > self.tasks[task.id].desired_state.rank:
-            stops = state.rank >= TaskState.SHUTDOWN.rank
-            self.change(task, desired_state=state, was_routed=stops and self._is_routed)
+    def mark_recorded(self, task: Task) -> None:
+        """Note that a task's end has its record. `updated_at` stays, because other steps read the end's time there."""
+        self.tx.redate(replace(self.tasks[task.id], is_recorded=True))
+        self.tasks[task.id] = self.tx.get(Task, task.id) or task
+        self._touch(task.id)
 
-    def remove(self, tasks: Iterable[Task]) -> None:
+    def desire(self, task: Task, state: TaskState, cause: EndCause | None = None) -> None:
+        """Advance a task's desired state. An earlier state is ignored, because desired states only advance. `cause`:
+        why it stops, if neither its node nor its spec shows that."""
+        task = self.tasks[task.id]
+        if state.rank <= task.desired_state.rank:
+            return
+        stops, stop_cause = state.rank >= TaskState.SHUTDOWN.rank, task.stop_cause
+        if stops and self.is_recording and is_live(task) and occupies_node(task) and not is_waiting(task):
+            stop_cause = choose_stop_cause(self.service, task, self.node_of(task), cause).value
+        self.change(task, desired_state=state, was_routed=stops and self._is_routed, stop_cause=stop_cause)
+
+    def remove(self, tasks: Iterable[Task], cause: EndCause | None = None) -> None:
         """Mark tasks for removal while there is room. The reaper deletes them when they have stopped."""
         for task in self.while_room(tasks):
-            self.desire(task, TaskState.REMOVE)
+            self.desire(task, TaskState.REMOVE, cause)
 
     def delete(self, tasks: Iterable[Task]) -> None:
         """Delete tasks from the store while there is room."""

@@ -17,6 +17,7 @@ from collections import Counter
 
 from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks, is_live, is_paused, is_running
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volume_labels import is_managed
 
@@ -61,7 +62,8 @@ def _scale(plan: ServicePlan, wanted: int) -> None:
     for number in plan.while_room(itertools.islice(free, max(0, wanted - len(filled)))):
         plan.create(Cause.SCALE, slot=number)
         slots.pop(number, None)  # the new task inherits the slot's history
-    plan.remove(task for key, tasks in slots.items() if key not in filled for task in tasks)
+    unwanted = (task for key, tasks in slots.items() if key not in filled for task in tasks)
+    plan.remove(unwanted, EndCause.SCALE if wanted else EndCause.STOP)
 
 
 def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:

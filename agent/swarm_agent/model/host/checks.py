@@ -16,6 +16,7 @@ from swarm_agent.model.objects import Fault, Node
 from swarm_client.rules.words import one_line
 
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
+MEMORY = "memory"
 LINK, DATA_PORT, LARGE_PACKETS = "link", "port", "mtu"  # of the paths between hosts
 PYTHON = "python"  # its fault also counts on a lost host, whose silence it explains
 CLOCK, REPORT = "clock", "report"  # the leader runs these two
@@ -72,6 +73,12 @@ MEANINGS = {
         "new tasks prefer other hosts. Run `systemctl restart docker` on {host}; with live-restore, its containers "
         "keep running. Then find what flushed the rules, such as `flush ruleset` in /etc/nftables.conf",
         Effect.AVOID,
+    ),
+    MEMORY: Meaning(
+        "{host} is short of memory",
+        "the kernel kills processes when none is left. Find the largest tasks with `swarm ui`, and give them a "
+        "mem_limit and a mem_reservation, or add memory",
+        severity="warning",
     ),
     PROGRESS: Meaning(
         "task {subject} makes no progress on {host}",

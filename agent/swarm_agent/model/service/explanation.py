@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from swarm_agent.model.base import Object, always
 
+from .ends import TimelineEntry
+
 
 class NodeVerdict(Object, frozen=True):
     """Whether a node could take one more task, with every reason why it cannot."""
@@ -31,7 +33,7 @@ class HistoryStep(Object, frozen=True):
 
 class Explanation(Object, frozen=True):
     """The explanation of one object. `facts`: sentences, most important first. `nodes`: set for a task that waits for a
-    node. `story`: newest first."""
+    node. `story`: newest first. `timeline`: of a service or a task, oldest first."""
 
     kind: str = ""
     id: str = ""
@@ -39,6 +41,8 @@ class Explanation(Object, frozen=True):
     facts: list[str] = always(list)
     nodes: list[NodeVerdict] = always(list)
     story: list[HistoryStep] = always(list)
+    stack: str = ""
+    timeline: list[TimelineEntry] = always(list)
 
 
 class RebalanceRequest(Object, frozen=True):

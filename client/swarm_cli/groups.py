@@ -6,13 +6,15 @@ from .arguments import Commands
 
 GROUPS = {
     "Deploy a project": ("deploy", "up", "config", "env", "secret", "history", "rollback", "down"),
-    "Work with its services": ("ls", "ps", "logs", "exec", "run", "cp", "forward", "restart", "stop", "start", "scale"),
+    "Work with its services": (
+        "ls", "ps", "logs", "exec", "run", "job", "cp", "forward", "restart", "stop", "start", "scale",
+    ),
     "See what happens": ("status", "explain", "top", "ui", "notify"),
     "Keep data safe": ("volume", "state", "offsite", "restore", "recover"),
     "Set up servers": ("init", "host", "upgrade", "access", "encryption"),
     "Adjust the cluster": ("route", "image", "rebalance", "update", "limits"),
     "Set up this machine": ("cluster", "docker", "completion"),
-}
+}  # fmt: skip
 UNLISTED = ("dns", "members", "mesh", "snapshot")
 """Earlier names, and verbs that look into one host. They work, but the help leaves them out."""
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import sys
 
+from swarm_client.api.client import join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import ComposeError
 from swarm_client.deploy.data.project_folders import volume_of
+from swarm_client.resources.ends import EXPLAIN
 from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import managed_volumes
 
@@ -57,10 +59,18 @@ def _service(session: Session, term: str) -> str:
         return term
     whole, of_task = (f"{stack}_{it.replace('.', '-')}" for it in (term, name))
     meanings = {whole} & services | ({of_task + dot + slot} if of_task in services else set())
+    if not meanings and _was_service(session, whole):
+        meanings = {whole}
     if meanings and not vars(session.options).get("kind") and _is_host(session, term):
         session.output.aside(f"{term} is a host; {min(meanings)} is the project's service")
         return term
     return _chosen(session, term, meanings)
+
+
+def _was_service(session: Session, name: str) -> bool:
+    """`explain` also answers about a removed service."""
+    is_asked = vars(session.options).get("kind") in ("", "service")
+    return is_asked and session.client.find(join_path(EXPLAIN, name), kind="service") is not None
 
 
 def _is_host(session: Session, term: str) -> bool:

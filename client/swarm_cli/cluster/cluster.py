@@ -15,6 +15,7 @@ from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, read_problems
 from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.ends import read_explanation
 from swarm_client.rules.words import counted
 
 from . import quorum
@@ -22,6 +23,7 @@ from .encryption import show_encryption
 from .losses import show_losses
 from .problems import ERROR, WARNING, require_none, show_problems
 from .task_counts import running_counts
+from .timeline import format_timeline
 
 NODES = 20  # maximum number of nodes that `explain` shows
 INFO_SECONDS = 10.0  # /info needs the engine, which may hang
@@ -170,7 +172,7 @@ def _hostname(node: dict[str, dict[str, str]]) -> str:
 def explain(client: Client, console: Console, term: str, kind: str, json: bool, lose: list[str] | None = None) -> None:
     """Explain why a task waits, why it was moved or replaced, why a node is empty.
 
-    swarm explain web                   whether it matches its spec, why tasks wait, which were replaced and why
+    swarm explain web                   why tasks wait, and a week's timeline with the last lines of each crash
     swarm explain web.2                 the newest task in this slot
     swarm explain web.2.k3jx…           one task (also by id or id prefix)
     swarm explain --kind node web       the node, if a service has the same name
@@ -183,7 +185,7 @@ def explain(client: Client, console: Console, term: str, kind: str, json: bool, 
             raise ClientError("--kind does not apply to --lose")
         show_losses(client, console, lose, json)
         return
-    answer = client.get(join_path("/swarm-agent/v1/explain", term), kind=kind or None)
+    answer = read_explanation(client, term, kind)
     if json:
         console.print_json(data=answer)
         return
@@ -198,6 +200,9 @@ def explain(client: Client, console: Console, term: str, kind: str, json: bool, 
     if answer["Story"]:
         console.print()
         console.print(history_table(answer["Story"]))
+    if answer["Timeline"]:
+        console.print()
+        console.print(format_timeline(answer["Timeline"], answer["Notices"]))
 
 
 def history_table(steps: list[dict[str, Any]]) -> TextTable:

@@ -10,10 +10,12 @@ from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.deploy.traffic.public_ports import limited_to
+from swarm_client.resources.ends import read_causes
 from swarm_client.resources.patch import read
 
 from .stack import Stack, age
 
+_TITLES = ("NAME", "IMAGE", "HOST", "STATE", "SINCE", "PORTS", "ERROR")
 _STATES = {"running": ("running",), "exited": ("complete", "failed", "shutdown", "rejected", "orphaned")}
 
 
@@ -28,11 +30,16 @@ def add_commands(commands: Commands) -> None:
 
 
 def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """List the project's tasks. A replica that does not run stays in the list, with its last error."""
+    """List the project's tasks. A replica that does not run stays in the list, with its last error.
+
+    The column CAUSE says why a task has ended, or why the one before it has failed.
+    """
     stack = Stack(session)
     services = stack.services(options.services, runs=True)
     tasks = stack.tasks(services)
-    rows = [row for service in services for row in _rows(stack, service, tasks, options.replaced)]
+    has_ends = any(it["Status"]["State"] in _STATES["exited"] or it["DesiredState"] == "shutdown" for it in tasks)
+    causes = read_causes(stack.client, stack.name) if has_ends else {}
+    rows = [row for service in services for row in _rows(stack, service, tasks, causes, options.replaced)]
     rows = [row for row in rows if not options.status or row["State"] in _STATES[options.status]]
     if options.quiet or options.only_services:
         for word in filter(None, dict.fromkeys(row["ID" if options.quiet else "Service"] for row in rows)):
@@ -40,7 +47,10 @@ def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
     elif options.form == "json":
         output.json(rows)
     else:
-        output.table(("NAME", "IMAGE", "HOST", "STATE", "SINCE", "PORTS", "ERROR"), map(_cells, rows))
+        if any(row["Cause"] and row["State"] != "complete" for row in rows):
+            output.table((*_TITLES, "CAUSE"), ((*_cells(row), row["Cause"]) for row in rows))
+        else:
+            output.table(_TITLES, map(_cells, rows))
         for line in stack.stopped(services):
             output.aside(line)
 
@@ -51,15 +61,18 @@ def _cells(row: Json) -> tuple[str, ...]:
     return row["Name"], image, row["Host"], state, age(row["Since"]), ports, row["Error"]
 
 
-def _rows(stack: Stack, service: Json, tasks: list[Json], replaced: bool) -> Iterator[Json]:
+def _rows(stack: Stack, service: Json, tasks: list[Json], causes: dict[str, str], replaced: bool) -> Iterator[Json]:
     own = [it for it in tasks if it["ServiceID"] == service["ID"]]
     slots: dict[str, list[Json]] = {}
     for task in sorted(own, key=lambda it: it.get("Slot", 0)):
         slots.setdefault(stack.label(service, task), []).append(task)
     for name, history in slots.items():
         error = next(filter(None, (it["Status"].get("Err") for it in history[:-3:-1])), "")
+        crash = next((causes.get(it["ID"]) for it in history[-2:-1] if it["Status"]["State"] == "failed"), None)
         for task in reversed(history):
             row = _row(stack, service, name, task)
+            inherited = f"the previous task {crash}" if crash and task is history[-1] and not replaced else ""
+            row["Cause"] = causes.get(task["ID"], inherited)
             if task is history[-1] and row["State"] not in ("running", "complete"):
                 row["Error"] = row["Error"] or error
             if replaced or task is history[-1] or row["State"] in ("running", "stopping"):
@@ -92,6 +105,7 @@ def _row(stack: Stack, service: Json, name: str, task: Json) -> Json:
         "Bindings": [binding for port in ports for binding in _bindings(service, port)],
         "ExitCode": read(status, "ContainerStatus.ExitCode") if state in _STATES["exited"] else None,
         "Error": status.get("Err", ""),
+        "Cause": "",
     }
 
 

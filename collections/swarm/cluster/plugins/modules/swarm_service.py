@@ -36,8 +36,10 @@ options:
       - V(restarted) replaces all tasks according to the service's update config. It always reports a change.
       - V(rolled_back) restores the spec from before the last update, and completes when all tasks use that spec.
         Nothing changes if the service's last change was a completed rollback.
+      - V(executed) runs a job now, and fails unless the run succeeds. The job's spec and schedule stay. It always
+        reports a change, and refuses a job whose run has not ended. It needs release 0.8 on all hosts.
     type: str
-    choices: [present, absent, scaled, restarted, rolled_back]
+    choices: [present, absent, scaled, restarted, rolled_back, executed]
     default: present
   force_update:
     description:
@@ -110,6 +112,11 @@ EXAMPLES = r"""
     name: web
     state: rolled_back
 
+- name: Run a scheduled job now
+  swarm.cluster.swarm_service:
+    name: shop_report
+    state: executed
+
 - name: Remove the service
   swarm.cluster.swarm_service:
     name: web
@@ -132,6 +139,11 @@ desired:
   type: int
   returned: when the module waited
   sample: 3
+run:
+  description: The job's run.
+  type: dict
+  returned: when the module waited with O(state=executed)
+  sample: {Number: 4, Result: succeeded, Seconds: 12.5, Host: host2, TaskID: 7b9d1f3h5j7l9n1p3r5t7v9x1}
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -144,6 +156,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import jobs
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
@@ -156,7 +169,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS, OPTIONS
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 
-STATES = ("present", "absent", "scaled", "restarted", "rolled_back")
+STATES = ("present", "absent", "scaled", "restarted", "rolled_back", "executed")
 PAUSED = ("paused", "rollback_paused")
 
 
@@ -168,6 +181,7 @@ class Service(Declaration):
         self.name = module.params["name"]
         self.services = Services(self.client, self.check, self.params, self.warnings)
         self.verdict = None
+        self.job_run = None
 
     def present(self):
         """Create the service or change what differs, then wait."""
@@ -183,6 +197,19 @@ class Service(Declaration):
         """Replace all tasks."""
         self.retry(lambda: self._declare_only({}, forced=True))
         self._wait()
+
+    def executed(self):
+        """Run a job now."""
+        if self._existing() is not None:
+            jobs.require_level(self.client)
+            jobs.require_idle(self.client, self.name, "wait for its end, or replace it with state: restarted")
+        self.note(f"ran {self.name}")
+        if self.check:
+            return
+        number = jobs.start_run(self.client, self.name)
+        if self.params["wait"]:
+            self.job_run = jobs.await_run(self.client, self.name, number, self.params["wait_timeout"])
+            jobs.require_success(self.name, self.job_run)
 
     def rolled_back(self):
         """Roll back the last update."""
@@ -218,6 +245,8 @@ class Service(Declaration):
     def result(self):
         """The service as it is now."""
         found = {"service": self.services.find(self.name) or {}}
+        if self.job_run:
+            found["run"] = self.job_run
         if self.verdict:
             found.update(running=self.verdict.running, desired=self.verdict.desired)
         return found

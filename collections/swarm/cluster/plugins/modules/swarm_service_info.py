@@ -19,6 +19,19 @@ extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection
   - swarm.cluster.listing
+options:
+  runs:
+    description:
+      - Whether to add C(Runs) to each job, with the start, duration, result and cause of its last runs, oldest first.
+    type: bool
+    default: false
+    version_added: 0.8.0
+  timeline:
+    description:
+      - Whether to add C(Timeline) to each service, as C(swarm explain) shows it, but without lines of logs.
+    type: bool
+    default: false
+    version_added: 0.8.0
 seealso:
   - module: swarm.cluster.swarm_service
   - module: swarm.cluster.swarm_task_info
@@ -51,17 +64,28 @@ services:
       Summary: {name: web, mode: replicated, running: 3, desired: 3, image: "nginx:1.27", ports: ["8080->80/tcp"]}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import filter_items, run_info_module, spec_names
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import ends, jobs
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import service_summary
 
 
-def services(client, _params):
+def services(client, params):
     """Services with their numbers of tasks."""
-    return [{**item, "Summary": service_summary(item)} for item in client.get("/services", status=True)]
+    found = filter_items(client.get("/services", status=True), params["name"], params["labels"], spec_names)
+    if params["runs"]:
+        jobs.require_level(client)
+    for item in found:
+        item["Summary"] = service_summary(item)
+        if params["runs"] and jobs.is_job(item):
+            item["Runs"] = jobs.read_runs(client, item["ID"])["Runs"]
+        if params["timeline"]:
+            item["Timeline"] = ends.read_explanation(client, item["ID"], "service", lines=0)["Timeline"]
+    return found
 
 
 def main():
-    run_info_module("services", services, order=lambda item: item["Spec"]["Name"])
+    extra = {"runs": {"type": "bool", "default": False}, "timeline": {"type": "bool", "default": False}}
+    run_info_module("services", services, extra_spec=extra, order=lambda item: item["Spec"]["Name"])
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ import struct
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...resources.ends import read_causes
 from ...resources.patch import read
 from ..traffic.public_ports import limited_to
 
@@ -75,6 +76,9 @@ def failure_of(client: Client, service: Json, earlier: frozenset[str], checked: 
     lines = [f"task {task['ID'][:12]}{where}: {'it answered badly' if suspects and not status.get('Err') else fact}"]
     if not (container := read(status, "ContainerStatus.ContainerID")):
         return lines
+    if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
+        stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")
+        lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []
     lines += _probe(client, container)
     log = _log(client, task)
     return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]

@@ -1,0 +1,39 @@
+"""Reads why tasks have ended. The agent's model/service/ends.py describes the answers."""
+
+from __future__ import annotations
+
+from ..api.answers import Json
+from ..api.client import Client, join_path
+from ..api.errors import ApiError
+from .logs import read_last_lines
+
+EXPLAIN = "/swarm-agent/v1/explain"
+LAST_LINES = 20  # of each failure; most tracebacks fit
+TASKS_AT_ONCE = 50
+
+
+def read_causes(client: Client, stack: str) -> dict[str, str]:
+    """Return why each of a stack's stored tasks has ended, by task id. An older cluster knows no causes."""
+    try:
+        return dict(client.get("/swarm-agent/v1/ends", stack=stack))
+    except ApiError as error:
+        if error.status not in (403, 404):  # an older agent refuses a key each call that it does not know
+            raise
+        return {}
+
+
+def read_explanation(client: Client, term: str, kind: str = "", lines: int = LAST_LINES) -> Json:
+    """Explain a service, a task or a node. Each entry of `Timeline` gets `Lines`: the last lines of its failed tasks,
+    by task id. `Notices` says why some are missing. Raises ClientError."""
+    answer = client.get(join_path(EXPLAIN, term), kind=kind or None)
+    entries = answer.get("Timeline") or []
+    ids = list(dict.fromkeys(id_ for entry in entries for id_ in entry["LogTasks"])) if lines else []
+    by_task: dict[str, list[str]] = {}
+    notices: list[str] = []
+    for start in range(0, len(ids), TASKS_AT_ONCE):
+        found = read_last_lines(client, answer.get("Stack", ""), ids[start : start + TASKS_AT_ONCE], lines)
+        by_task.update(found.by_task)
+        notices += found.notices
+    for entry in entries:
+        entry["Lines"] = {id_: by_task[id_] for id_ in entry["LogTasks"] if id_ in by_task}
+    return {**answer, "Timeline": entries, "Notices": list(dict.fromkeys(notices))}

@@ -125,6 +125,7 @@ nav:
           - reference/checks.md
           - reference/clocks.md
           - reference/logs.md
+          - reference/ends.md
           - reference/disks.md
           - reference/host-changes.md
       - Network and security:
@@ -184,6 +185,7 @@ nav:
           - design/web-page.md
           - design/worker.md
           - design/logs.md
+          - design/ends.md
       - Benchmarks:
           - benchmarks/docker-swarm.md
           - benchmarks/components.md

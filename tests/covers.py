@@ -54,6 +54,7 @@ ROWS = (
     ("A/*trial* A/*/standby.py A/manager/orchestrator/verdicts.py A/*/tallies.py L/deploy/progress.py", "bad_releases"),
     ("A/*floating* U/router_address.py L/rules/router_vrrp.py", "floating_address failover"),
     ("A/*volume* L/*/volume* S/*volume*", "volumes volume_hosts rounds"),
+    ("A/logs/* A/*/log_* A/*/ends* A/*job* A/worker/ending.py S/project/log* S/project/job.py", "last_night engines"),
     ("A/worker/*", "worker_engine task_files task_mounts engines"),
     ("A/*folder* A/worker/merg* A/worker/content* P/*folder* L/deploy/*/merges.py", "*_folders"),
     # The collection, the playbooks and the command

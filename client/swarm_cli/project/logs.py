@@ -218,7 +218,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
     reader = _Reader(stack, options, output)
     search = reader.begin_search() if is_kept and (options.since or not options.follow) else None
     services = _choose_services(stack, options.services, search.services if search else [])
-    for note in stack.stopped(services) if search is None else ():
+    for note in stack.stopped(services):
         output.aside(f"{note}." if is_kept else f"{note}. A stopped service has no log.")
     if not is_kept and options.grep:
         output.warn(["until all hosts run release 0.8, only the tasks of `swarm ps --all` are searched"])

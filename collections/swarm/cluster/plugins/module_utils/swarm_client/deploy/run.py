@@ -150,7 +150,7 @@ class Deployment:
         with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
             state, plan = self._plan()
             self._submit(plan, lock)
-            if state.history:
+            if state.history or (plan.changes and state.level >= logs.LEVEL):
                 history.forget(self._client, state.stack)
 
     def _require_same_variables(self) -> None:

@@ -26,7 +26,7 @@ def services_in(client: Client, entry: Json) -> dict[str, Json]:
 
 
 def forget(client: Client, stack: str) -> None:
-    """Delete the history, with the old secrets and configs in it."""
+    """Delete the logs, and the history with the old secrets and configs in it."""
     client.delete(PATH, stack=stack)
 
 

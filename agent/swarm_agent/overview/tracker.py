@@ -19,6 +19,7 @@ from swarm_agent.store.view import Change, Reader
 from swarm_client.rules.words import counted
 
 from . import disks, encryption, faults, floating, images, notifications, stalls
+from .activity import describe_activities, judge_activity
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
@@ -197,7 +198,7 @@ class OverviewTracker:
         problems.sort(key=lambda one: (one.severity != "bad", _RANKS.get(one.kind, 0), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"
-        text = _sentence(len(services), busy, problems, len(self._routes.troubled()))
+        text = _sentence((service.row for service in services), busy, problems, len(self._routes.troubled()))
         return Summary(state=state, text=text, problems=problems, level=levels.current(view))
 
 
@@ -209,14 +210,13 @@ def _put(table: dict[str, T], id_: str, new: T | None) -> T | None:
     return old
 
 
-def _sentence(services: int, busy: int, problems: Sequence[Problem], routes: int) -> str:
+def _sentence(rows: Iterable[ServiceRow], busy: int, problems: Sequence[Problem], routes: int) -> str:
     """The cluster in one sentence. `routes`: how many need attention; several may share one problem."""
     if not problems:
         if busy:
             return f"{counted(busy, 'service is', 'services are')} starting or being updated"
-        if services < 2:
-            return "The service is running" if services else "The cluster is ready, and no services are declared"
-        return f"All {services} services are running"
+        activities = (judge_activity(it.mode, it.wanted, it.running, it.completed, it.schedule) for it in rows)
+        return describe_activities(activities)
     down = sum(problem.kind == "node" for problem in problems)
     counts = {noun: len({one.id for one in problems if one.kind in kinds}) for noun, kinds in _NOUNS.items()}
     counts["route"] = routes

@@ -17,6 +17,7 @@ from rich.cells import cell_len
 from rich.text import Text
 
 from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.overview.activity import Activity, judge_activity
 from swarm_client.rules.words import counted
 
 State = dict[str, Any]
@@ -247,8 +248,10 @@ def services(state: State, now: int, width: int = ALL, height: int = ALL) -> lis
 
 def _count(service: dict[str, Any]) -> Text:
     running, wanted = service["running"], service["wanted"]
-    if service.get("completed") and wanted == (service["completed"] if service["mode"].endswith("job") else 0):
-        return Text("done")
+    completed, schedule = service.get("completed", 0), service.get("schedule", "")  # older agents send neither
+    activity = judge_activity(service["mode"], wanted, running, completed, schedule)
+    if activity not in (Activity.RUNNING, Activity.NOT_RUNNING, Activity.UNFINISHED):
+        return Text(activity.value)
     return Text(f"{running}/{wanted}", "" if running >= wanted else "red")
 
 

@@ -86,7 +86,7 @@ async def _service(view: View, term: str, request: Request) -> ServicePage:
     # Run in a thread: with 100,000 tasks this would block the event loop for too long.
     why = await asyncio.to_thread(explain, facts, service, now)
     # The flag keeps its old name, because a running gateway of an earlier version sends it.
-    return service_page(view, facts, service, why.facts, now=now, redact_env=request.flag("secretive"))
+    return service_page(view, facts, service, why.facts, now=now, redact=request.flag("secretive"))
 
 
 async def _host(context: LocalContext, view: View, term: str) -> HostPage:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
@@ -28,18 +29,19 @@ _WORDS = ("true", "false", "yes", "no", "on", "off", "null", "y", "n")
 _UNITS = ((3600 * SECOND, "h"), (60 * SECOND, "m"), (SECOND, "s"), (SECOND // 1000, "ms"))
 
 
-def compose(view: Reader, service: Service, *, redact_env: bool = False) -> str:
-    """Render the service as YAML. `redact_env`: hide the values of environment variables, which are often passwords.
-    They are always hidden if the stack has stored variables."""
+def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
+    """Render the service as YAML. `redact`: hide what often has passwords: commands, and the values of variables and
+    labels. If the stack has stored variables, all but the labels without such a value are always hidden."""
     spec, container = service.spec, service.spec.task_template.container_spec or specs.ContainerSpec()
     networks = spec.task_template.networks or spec.networks
     names = {one.target: network_name(view, one.target) for one in networks}
     stored = [it.data or "" for it in view.find(Variable, stack=spec.labels.get(STACK, ""))]
-    if stored:
-        container = _without_values(container, stored)
-        spec = replace(spec, labels=_labels_without(spec.labels, stored))
+    if stored or redact:
+        hide = _without_values if redact else partial(_labels_without, stored=stored)
+        container = replace(_without_commands(container), labels=hide(container.labels))
+        spec = replace(spec, labels=hide(spec.labels))
     body = {
-        **_container(container, redact_env=redact_env or bool(stored)),
+        **_container(container, redact_env=redact or bool(stored)),
         "networks": {names[one.target]: {"aliases": one.aliases or [spec.name]} for one in networks},
         "ports": _ports(spec),
         "secrets": [_file(one.secret_name, one.file) for one in container.secrets],
@@ -58,7 +60,7 @@ def compose(view: Reader, service: Service, *, redact_env: bool = False) -> str:
     return "\n".join(_lines(_without_empty(document))) + "\n"
 
 
-def _without_values(container: specs.ContainerSpec, stored: list[str]) -> specs.ContainerSpec:
+def _without_commands(container: specs.ContainerSpec) -> specs.ContainerSpec:
     """A command may hold a value that is no longer stored, so all of it is hidden."""
     check = container.healthcheck
     return replace(
@@ -66,8 +68,11 @@ def _without_values(container: specs.ContainerSpec, stored: list[str]) -> specs.
         command=[HIDDEN] if container.command else [],
         args=[HIDDEN] if container.args else [],
         healthcheck=replace(check, test=[check.test[0], HIDDEN]) if check and check.test[1:] else check,
-        labels=_labels_without(container.labels, stored),
     )
+
+
+def _without_values(labels: Mapping[str, str]) -> dict[str, str]:
+    return {name: text and HIDDEN for name, text in labels.items()}
 
 
 def _labels_without(labels: Mapping[str, str], stored: list[str]) -> dict[str, str]:

@@ -27,9 +27,9 @@ HISTORY = 10
 
 
 def service_page(
-    view: Reader, facts: ClusterFacts, service: Service, why: list[str], *, now: int, redact_env: bool = False
+    view: Reader, facts: ClusterFacts, service: Service, why: list[str], *, now: int, redact: bool = False
 ) -> ServicePage:
-    """Build the page. `why`: the service's explanation. `redact_env`: hide the values of environment variables."""
+    """Build the page. `why`: the service's explanation. `redact`: hide the values in its compose file."""
     slots = facts.of_service(service.id)
     timeline = build_timeline(view, service.spec.name, stack_in(service.spec.labels), now)
     job = list_runs(view, service, now) if is_recording(view) and not is_run(service) else JobRuns()
@@ -40,7 +40,7 @@ def service_page(
         update=_progress(facts, service, slots.values(), now),
         can_roll_back=service.previous_spec is not None,
         reach=_reach(view, service),
-        compose=compose(view, service, redact_env=redact_env),
+        compose=compose(view, service, redact=redact),
         why=why,
         data_warnings=[warning.text for warning in warnings_of(view, service)],
         timeline=[TimelineRow(**asdict(entry)) for entry in reversed(timeline)],

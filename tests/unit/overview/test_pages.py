@@ -62,13 +62,13 @@ SPEC = ServiceSpec(
 )
 
 
-async def page_of(*objects: object, redact_env: bool = False) -> ServicePage:
+async def page_of(*objects: object, redact: bool = False) -> ServicePage:
     """The page of the service among the objects."""
     store = memory_store()
     await store.update(lambda tx: [tx.create(obj) for obj in objects])
     view, facts = store.view(), ClusterFacts(store.view())
     (service,) = view.all(Service)
-    return service_page(view, facts, service, [], now=time.time_ns(), redact_env=redact_env)
+    return service_page(view, facts, service, [], now=time.time_ns(), redact=redact)
 
 
 async def test_a_service_is_exported_as_a_valid_compose_file() -> None:
@@ -91,9 +91,11 @@ async def test_a_service_is_exported_as_a_valid_compose_file() -> None:
         "update_config": {"parallelism": 2, "delay": "90s", "order": "start-first"},
     }
     assert document["networks"] == {"shop_front": {"external": True}}
-    hidden = compose(store.view(), Service(id="s", spec=SPEC), redact_env=True)
+    hidden = compose(store.view(), Service(id="s", spec=SPEC), redact=True)
     assert "secret=1" not in hidden
     assert "PASSWORD" in hidden
+    assert "echo" not in hidden
+    assert "alert" not in hidden
 
 
 async def test_a_service_page_shows_slot_history_and_update_progress() -> None:

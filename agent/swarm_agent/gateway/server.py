@@ -29,6 +29,7 @@ from .sign_in import ClusterTokens, LocalSignIn
 from .upstream import Upstream, send
 
 MAX_BODY = 8 << 20
+MAX_LINE = 16 << 10  # has room for the longest pattern of a search; aiohttp logs the start of a longer line
 MAX_SIGN_IN = 4096  # bytes that an unauthenticated client may send
 STATE = "/swarm-agent/v1/ui/state"
 STATE_TIMEOUT = 2.0  # seconds that the page waits for the state
@@ -70,7 +71,8 @@ class Gateway:
         self.upstream = upstream
         self._sign_in = sign_in
         self._local = isinstance(sign_in, LocalSignIn)
-        self.app = web.Application(client_max_size=MAX_BODY, middlewares=[self._guard])
+        limits = {"max_line_size": MAX_LINE}
+        self.app = web.Application(client_max_size=MAX_BODY, middlewares=[self._guard], handler_args=limits)
         self.app.on_response_prepare.append(self._add_headers)
         self.app.router.add_get("/", self._index)
         self.app.router.add_get("/session", self._signed_in(self._session))

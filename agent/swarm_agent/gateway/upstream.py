@@ -11,8 +11,9 @@ from pathlib import Path
 
 import aiohttp
 from aiohttp import web
+from yarl import URL
 
-from .rules import Role, User
+from .rules import LOG_SEARCH, Role, User
 
 USER = "X-Swarm-User"
 """The header that tells the agent who uses the browser, for the audit log."""
@@ -47,8 +48,10 @@ class Upstream:
             headers["Content-Type"] = request.headers["Content-Type"]
         body = await request.read()
         # The agent hides sensitive values from viewers. The first of repeated parameters wins, so ours comes first.
-        query = "&".join(filter(None, ("secretive=1" if user.role is Role.VIEW else "", request.query_string)))
-        url = f"http://agent{path}" + (f"?{query}" if query else "")
+        # A search has no such values, and refuses parameters that it does not know.
+        own = "secretive=1" if user.role is Role.VIEW and path != LOG_SEARCH else ""
+        query = "&".join(filter(None, (own, request.rel_url.raw_query_string)))
+        url = URL(f"http://agent{path}" + (f"?{query}" if query else ""), encoded=True)
         try:
             async with self._http.request(request.method, url, data=body or None, headers=headers) as reply:
                 response = web.StreamResponse(status=reply.status, headers={"Cache-Control": "no-store"})
@@ -58,6 +61,8 @@ class Upstream:
                 return await send(request, response, parts, compress=reply.content_type in _COMPRESSED)
         except aiohttp.ClientConnectorError as error:
             return web.json_response({"message": f"the agent does not answer: {error.os_error}"}, status=502)
+        except aiohttp.ClientResponseError:  # it must not be logged: its text has the URL, with a search's pattern
+            return web.json_response({"message": "the agent's answer is invalid"}, status=502)
 
     async def hijack(self, path: str, user: User, body: object) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Send a POST that upgrades the connection to a two-way byte stream. Raises OSError."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
 import json
 import re
 import time
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import aiohttp
 import pytest
@@ -33,6 +35,9 @@ TOKENS = "/swarm-agent/v1/page-tokens"
         ("GET", "/swarm-agent/v1/ui/stream", True, True),
         ("GET", "/swarm-agent/v1/ui/services/web", True, True),
         ("GET", "/services/web/logs", True, True),
+        ("GET", "/swarm-agent/v1/logs", True, True),
+        ("DELETE", "/swarm-agent/v1/logs", False, False),
+        ("GET", "/swarm-agent/v1/logs/host", False, False),  # its parameter `purge` deletes
         ("GET", "/services/web", False, True),  # the environment may have passwords
         ("POST", "/services/web/update", False, True),
         ("POST", "/nodes/abc/update", False, True),
@@ -201,6 +206,23 @@ async def test_a_browser_disconnect_is_not_logged_as_an_error(
     with contextlib.suppress(aiohttp.ClientError):
         await browser.ask("GET", "/api/swarm-agent/v1/ui/state")
     assert len(written) == 1  # the gateway stops at the first failed write
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]
+
+
+async def test_an_invalid_answer_does_not_log_the_pattern(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def babble(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"nonsense\r\n\r\n")
+        writer.close()
+
+    sign_in, upstream = LocalSignIn(User("anna", Role.VIEW), lambda token: None), Upstream(tmp_path / "a.sock")
+    agent = await asyncio.start_unix_server(babble, upstream.socket)
+    async with agent, TestServer(Gateway(upstream, sign_in).app) as server:
+        browser = Browser(server, sign_in)
+        async with browser.http:
+            await browser.ask("GET", f"/?token={sign_in.invitation}")
+            assert await browser.ask("GET", "/api/swarm-agent/v1/logs?stack=shop&grep=hunter2") == 502
+    await upstream.close()
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 

@@ -98,8 +98,18 @@ def test_logs_stream_live_and_cluster_text_is_escaped(page: Page) -> None:
     expect(log.get_by_text(f"tick {SCRIPT}").nth(2)).to_be_visible()
     page.get_by_label("Filter log lines").fill("nothing like this")
     expect(log).to_have_text("No matching lines.")
+    page.get_by_role("button", name="Show values").click()
     expect(page.locator("pre")).to_contain_text(SCRIPT)  # the compose file has the label
     assert page.locator("script").count() == 1
+
+
+def test_the_kept_logs_of_a_service_are_searched(page: Page) -> None:
+    show(page, "services/chatty")
+    page.get_by_role("link", name="Search past logs").click()
+    for pattern, text in (("^tock", "No line was found."), (r"^tick.+\(1\)", f"tick {SCRIPT}")):
+        page.get_by_label("Pattern").fill(pattern)
+        page.keyboard.press("Enter")
+        expect(page.get_by_role("log")).to_contain_text(text)
 
 
 def test_logs_of_several_tasks_are_sorted_and_resume_after_the_newest_line(page: Page) -> None:
@@ -164,6 +174,7 @@ def test_a_job_can_be_run_again(page: Page, host1: Host) -> None:
     show(page, "services/backup")
     confirm(page, "Run now", "docker service update --force backup")
     eventually(lambda: completed() not in ([], first))
+    expect(page.locator(".runs li").first).to_contain_text("succeeded")
     host1.docker("service rm backup")
 
 

@@ -5,6 +5,7 @@ import { changeNode, changeService, pinned, post } from "./api";
 import { quote, shortImage } from "./format";
 import type { Host, Service } from "./model";
 import { CopyButton, Remark } from "./parts";
+import { Text } from "./text";
 
 export interface Action {
   title: string;
@@ -114,7 +115,7 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
   return (
     <dialog ref={dialog} onClose={close} aria-labelledby="action">
       <form onSubmit={(event) => void submit(event)}>
-        <h2 id="action">{action.title}</h2>
+        <h2 id="action"><Text of={action.title} /></h2>
         <p>{action.text}</p>
         {action.warnings?.map((text) => <Remark key={text}>{text}</Remark>)}
         {action.field && (
@@ -132,7 +133,7 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
           </label>
         )}
         <div class="command">
-          <code>{command}</code>
+          <code><Text of={command} /></code>
           <CopyButton text={command} />
         </div>
         <p class="error" role="alert">

@@ -12,6 +12,33 @@ export interface ServiceDetail {
   compose: string;
   why: string[];
   data_warnings?: string[];
+  /** An agent before release 0.8 sends none of these three. The lists begin with the newest. */
+  timeline?: TimelineEntry[];
+  runs?: Run[];
+  next_run?: string;
+}
+
+export interface TimelineEntry {
+  time: string;
+  kind: string;
+  text: string;
+  remedy: string;
+  failed: boolean;
+  log_tasks: string[];
+}
+
+/** A run, or the last of `count` runs with one result. A missed run has no number. */
+export interface Run {
+  number: number | null;
+  result: "running" | "retrying" | "succeeded" | "failed" | "interrupted" | "missed";
+  started_at: string;
+  seconds: number;
+  text: string;
+  remedy: string;
+  task_id: string;
+  host: string;
+  count: number;
+  first_time: string;
 }
 
 export type Samples = (number | null)[];

@@ -1,8 +1,9 @@
 // What happened, newest first.
 
-import { ago, local } from "./format";
+import { ago, zoned } from "./format";
 import type { Cluster, Happening } from "./model";
 import { type PageProps, hostLink, serviceLink } from "./parts";
+import { Text } from "./text";
 
 export function Events({ cluster, now, query }: PageProps & { query: string }) {
   const words = query.toLowerCase().split(/\s+/).filter(Boolean);
@@ -30,12 +31,13 @@ export const Story = ({ events, cluster, now }: { events: Happening[]; cluster: 
       const service = cluster.services[event.service];
       const host = cluster.nodes[event.node];
       const link = service ? serviceLink(service.name) : host && hostLink(host.name);
+      const text = <Text of={event.text} />;
       return (
         <li key={event.id}>
-          <time datetime={event.time} title={local(event.time)}>
+          <time datetime={event.time} title={zoned(event.time)}>
             {ago(event.time, now)}
           </time>
-          {link ? <a href={link}>{event.text}</a> : <span>{event.text}</span>}
+          {link ? <a href={link}>{text}</a> : <span>{text}</span>}
         </li>
       );
     })}

@@ -32,6 +32,17 @@ export function local(time: string): string {
   return new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace("T", " ");
 }
 
+function zone(at: Date): string {
+  const offset = at.getTimezoneOffset();
+  return offset ? `UTC${offset < 0 ? "+" : "-"}${new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16)}` : "UTC";
+}
+
+/** `2026-01-31 18:05:09 UTC+01:00` */
+export const zoned = (time: string): string => local(time) && `${local(time)} ${zone(new Date(time))}`;
+
+/** For the heading of a list of `local` times. */
+export const localNote = (): string => `Local time, now ${zone(new Date())}`;
+
 /** `12,345` */
 export const count = (value: number): string => String(value).replace(/\B(?=(\d{3})+$)/g, ",");
 

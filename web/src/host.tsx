@@ -7,7 +7,8 @@ import { ago, bytes, counted, duration, percent, rate } from "./format";
 import { HostLoss } from "./losses";
 import { type Host, type Task, compare, concerns, isWanted, levelOf, taskName } from "./model";
 import { Dot, Facts, type PageProps, Section, Swatch, Trouble, serviceLink } from "./parts";
-import { TaskState } from "./service";
+import { TaskEnd, TaskState } from "./service";
+import { Name, Text } from "./text";
 import { OwnVolumes } from "./volumes";
 
 export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }) {
@@ -25,7 +26,9 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
     <>
       <header class="title">
         <div>
-          <h1>{host.name}</h1>
+          <h1>
+            <Name of={host.name} />
+          </h1>
           <p aria-live="polite">
             <Dot level={levelOf(host, problems)} />
             {host.state}
@@ -100,7 +103,7 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
                 ["Agent", host.version ? `${host.version} (build ${host.agent})` : host.agent],
                 ["Feature level", host.level ? String(host.level) : ""],
                 ["Certificate", detail?.certificate_expires ? `${duration(Date.parse(detail.certificate_expires) - now)} left` : ""],
-                ["Labels", labels.length ? labels.map((label) => <div key={label}>{label}</div>) : ""],
+                ["Labels", labels.length ? labels.map((label) => <div key={label}><Text of={label} /></div>) : ""],
               ]}
             />
             <a href={`#/events?${new URLSearchParams({ q: host.name }).toString()}`}>Events of this host</a>
@@ -138,9 +141,11 @@ function TaskRow({ task, cluster, now, use }: { task: Task; use?: { cpu: Samples
       <div class="slot">
         <span class="name">
           <Swatch name={name} />
-          <a href={serviceLink(name)}>{taskName(task, cluster.services)}</a>
+          <a href={serviceLink(name)}>
+            <Name of={taskName(task, cluster.services)} />
+          </a>
         </span>
-        <TaskState task={task} now={now} />
+        <TaskState task={task} host={cluster.nodes[task.node]} now={now} />
         {use && (
           <>
             <span class="use" title="CPU">
@@ -154,7 +159,7 @@ function TaskRow({ task, cluster, now, use }: { task: Task; use?: { cpu: Samples
           </>
         )}
       </div>
-      {task.error && <p class="reason">{task.error}</p>}
+      <TaskEnd task={task} service={cluster.services[task.service]} />
     </li>
   );
 }

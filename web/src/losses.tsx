@@ -2,7 +2,7 @@
 
 import { useDetail } from "./detail";
 import { type Cluster, type Host } from "./model";
-import { Dot, Section, hostLink } from "./parts";
+import { Advice, Dot, Section, hostLink } from "./parts";
 
 interface Finding {
   Severity: string;
@@ -27,7 +27,7 @@ export function LossLine({ cluster }: { cluster: Cluster }) {
       {report && (
         <>
           <Dot level={report.Severity === "ok" ? "ok" : "warning"} />
-          <a href="#/losses">{report.Summary}</a>
+          <a href="#/losses"><Advice text={report.Summary} /></a>
         </>
       )}
     </p>
@@ -41,7 +41,7 @@ export function Losses({ cluster }: { cluster: Cluster }) {
       <header class="title">
         <div>
           <h1>If a host is lost</h1>
-          <p>{report?.Summary ?? "Waiting for the managers …"}</p>
+          <p>{report ? <Advice text={report.Summary} /> : "Waiting for the managers …"}</p>
         </div>
       </header>
       {report?.Hosts.map((host) => (
@@ -62,17 +62,16 @@ export function HostLoss({ cluster, host }: { cluster: Cluster; host: Host }) {
   ) : null;
 }
 
-/** A command stands between backticks. */
-const withCode = (text: string) => text.split("`").map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part));
-
 const Findings = ({ of }: { of: Finding[] }) => (
   <ul class="findings">
     {of.map((finding) => (
       <li key={finding.Text} class="remark">
         <Dot level={finding.Severity} />
         <div>
-          <p>{finding.Text}</p>
-          {finding.Remedy && <p class="hint">Remedy: {withCode(finding.Remedy)}</p>}
+          <p>
+            <Advice text={finding.Text} />
+          </p>
+          {finding.Remedy && <p class="hint">Remedy: <Advice text={finding.Remedy} /></p>}
         </div>
       </li>
     ))}

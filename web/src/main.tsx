@@ -1,34 +1,39 @@
 // The frame around all pages: the connection to the cluster, the address, the search and the dialog for actions.
 
 import { render } from "preact";
-import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import "./style.css";
 import { type Action, ActionDialog } from "./actions";
 import { type Session, get, post } from "./api";
 import { Events } from "./events";
 import { HostPage } from "./host";
 import { Losses } from "./losses";
-import { local } from "./format";
-import { type Change, type Cluster, type Overview as Whole, apply, begin, find } from "./model";
+import { zoned } from "./format";
+import { type Change, type Cluster, type Overview as Whole, apply, begin, find, stackNames } from "./model";
 import { Overview } from "./overview";
-import { Dot, type PageProps, listLink } from "./parts";
+import { Dot, type PageProps, listLink, logsLink } from "./parts";
 import { Routes } from "./routes";
+import { SearchPage } from "./search_page";
 import { ServicePage } from "./service";
 import { SignIn } from "./sign_in";
 import { follow } from "./stream";
+import { Name } from "./text";
 import { Volumes } from "./volumes";
 
 interface Place {
   page: string;
   name: string;
   query: string;
+  service?: string;
+  task?: string;
 }
 
 /** `#/services/web?q=…`. The part behind # stays in the browser. */
 function place(): Place {
   const [path = "", query = ""] = location.hash.slice(1).split("?");
   const [, page = "", name = ""] = path.split("/");
-  return { page, name: decodeURIComponent(name), query: new URLSearchParams(query).get("q") ?? "" };
+  const { q = "", service, task } = Object.fromEntries(new URLSearchParams(query));
+  return { page, name: decodeURIComponent(name), query: q, service, task };
 }
 
 /** The pages that are one list each, with their titles. The search field filters them. */
@@ -112,7 +117,8 @@ function App() {
       if (event.ctrlKey || event.metaKey || event.altKey || event.key.length !== 1 || event.key === " ") return;
       if (target.closest("input, textarea, select, dialog")) return;
       if (event.key === "/") event.preventDefault();
-      search.current?.focus();
+      // A pattern for the logs must not land in the main search, which is part of the address.
+      (document.getElementById("pattern") ?? search.current)?.focus();
     };
     addEventListener("hashchange", moved);
     addEventListener("keydown", typed);
@@ -130,6 +136,7 @@ function App() {
     setAt({ page, name: "", query });
   };
 
+  const firstStack = useMemo(() => (cluster && stackNames(cluster)[0]) ?? "", [cluster?.services, cluster?.deployments]);
   const state = trouble ? "lost" : (cluster?.summary.state ?? "busy");
   const title = at.name || (LISTS.get(page) ?? cluster?.summary.text ?? "Cluster");
   useEffect(() => {
@@ -151,7 +158,7 @@ function App() {
       <a class="skip" href="#main" onClick={(event) => (event.preventDefault(), main.current?.focus())}>
         Skip to the content
       </a>
-      <nav class={lists.length > 1 ? "bar long" : "bar"} aria-label="Main">
+      <nav class="bar" aria-label="Main">
         <a href="#/" class="home" aria-current={at.page === "" ? "page" : undefined}>
           Cluster
           <Dot level={state} />
@@ -161,16 +168,19 @@ function App() {
             {text}
           </a>
         ))}
+        <a href={logsLink(firstStack)} aria-current={at.page === "logs" ? "page" : undefined}>
+          Logs
+        </a>
         <input
           ref={search}
           type="search"
-          placeholder={page ? `Filter ${page}` : "Search"}
+          placeholder={page ? `Filter ${page}` : at.page === "logs" ? "Find a service or host" : "Search"}
           aria-label={page ? `Filter ${page}` : "Search services and hosts"}
           value={at.query}
           onInput={(event) => seek(event.currentTarget.value)}
           onKeyDown={(event) => {
             if (event.key === "Escape") (seek(""), event.currentTarget.blur());
-            if (event.key === "Enter") document.querySelector<HTMLElement>("main .services a, main .listing a")?.focus();
+            if (event.key === "Enter") document.querySelector<HTMLElement>("main .services .name a, main .listing a")?.focus();
           }}
         />
         {session && session.name && (
@@ -180,7 +190,7 @@ function App() {
         )}
       </nav>
       <div class="trouble" role="status">
-        {trouble && cluster && `${trouble} This is the state of ${local(cluster.now).slice(11)}. Connecting again …`}
+        {trouble && cluster && `${trouble} This is the state of ${zoned(cluster.now).slice(11)}. Connecting again …`}
       </div>
       <main id="main" ref={main} tabIndex={-1} class={trouble ? "old" : ""}>
         {props ? <Page {...props} at={at} /> : <h1 class="state connecting">{trouble || "Connecting …"}</h1>}
@@ -198,12 +208,16 @@ function App() {
 function Page({ at, ...props }: PageProps & { at: Place }) {
   const { services, nodes } = props.cluster;
   if (at.page === "events") return <Events {...props} query={at.query} />;
+  if (at.page === "logs") return <SearchPage key={at.task} {...props} scope={{ stack: at.name, service: at.service ?? "", task: at.task ?? "" }} />;
   if (at.page === "losses") return <Losses cluster={props.cluster} />;
   if (at.page === "routes") return <Routes {...props} query={at.query} />;
   if (at.page === "volumes") return <Volumes {...props} query={at.query} />;
   if (at.page === "services") {
     const service = find(services, at.name);
-    return service ? <ServicePage key={service.id} {...props} service={service} /> : <Missing what="service" name={at.name} />;
+    if (service) return <ServicePage key={service.id} {...props} service={service} />;
+    const known = stackNames(props.cluster).findLast((name) => at.name.startsWith(`${name}_`));
+    const stack = known ?? /^([^_]+)_/.exec(at.name)?.[1] ?? "";
+    return <Missing what="service" name={at.name} logs={logsLink(stack, at.name)} />;
   }
   if (at.page === "hosts") {
     const host = find(nodes, at.name);
@@ -212,13 +226,13 @@ function Page({ at, ...props }: PageProps & { at: Place }) {
   return <Overview {...props} query={at.query} />;
 }
 
-const Missing = ({ what, name }: { what: string; name: string }) => (
+const Missing = ({ what, name, logs }: { what: string; name: string; logs?: string }) => (
   <>
     <h1>
-      The {what} {name} does not exist
+      The {what} <Name of={name} /> does not exist
     </h1>
     <p>
-      It may have been removed. <a href="#/events">Events</a> tell when.
+      It may have been removed. <a href="#/events">Events</a> tell when. {logs && <a href={logs}>Search its logs</a>}
     </p>
   </>
 );

@@ -7,6 +7,7 @@ import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { count, counted, duration, hue } from "./format";
 import { type Cluster, type Host, type Service, type Task, byName, isWanted, levelOf, look, shortName, taskName } from "./model";
 import { Dot, Section, hostLink, serviceLink, still } from "./parts";
+import { withoutPasswords } from "./text";
 
 const NAMED_TASKS = 60;
 const NAMED_HOSTS = 9;
@@ -39,7 +40,7 @@ export function HostMap({ cluster, hosts, now, found }: MapProps) {
     if (service) location.hash = serviceLink(service.name);
   };
   const note = hovered
-    ? `${taskName(hovered, services)}, ${hovered.error || `${hovered.state} for ${duration(now - Date.parse(hovered.since))}`}`
+    ? `${taskName(hovered, services)}, ${withoutPasswords(hovered.end || hovered.error) || `${hovered.state} for ${duration(now - Date.parse(hovered.since))}`}`
     : count(hosts.length);
   return (
     <Section title="Hosts" note={note}>

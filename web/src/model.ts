@@ -58,6 +58,7 @@ export interface Service {
   ports: Port[];
   updated: string;
   update: { state: string; message: string } | null;
+  schedule?: string;
 }
 
 export interface Task {
@@ -70,6 +71,8 @@ export interface Task {
   since: string;
   error: string;
   container: string;
+  /** Why it has ended, unless `error` says all. */
+  end?: string;
 }
 
 export interface Volume {
@@ -230,15 +233,33 @@ export const runs = (task: Task): boolean => task.state === "running" && isWante
 
 export const isJob = (service: Service): boolean => service.mode.endsWith("job");
 
-/** Whether all tasks of a job, or of a service that runs once, have done their work. */
-export const isDone = (service: Service): boolean => service.completed > 0 && service.wanted === (isJob(service) ? service.completed : 0);
+export const ACTIVITIES = ["running", "not running", "unfinished", "stopped", "scheduled", "done", "idle", "on no host"] as const;
 
-/** `done`, `2 running, 1 done`, or `job` while it has nothing to do. */
-export function jobState(service: Service): string {
-  const running = service.running - service.completed;
-  if (isDone(service)) return "done";
-  if (running) return service.completed ? `${running} running, ${service.completed} done` : `${running} running`;
-  return service.wanted ? `${service.completed} of ${service.wanted} done` : "job";
+/** What a service does now. The agent's overview/activity.py has the same rule. */
+export function activityOf(service: Service): (typeof ACTIVITIES)[number] {
+  const { mode, wanted, running, completed, schedule } = service;
+  if (isJob(service)) {
+    if (running > completed) return "running";
+    if (wanted > completed) return "unfinished";
+    return schedule ? "scheduled" : completed ? "done" : "idle";
+  }
+  if (wanted) return running ? "running" : "not running";
+  return completed ? "done" : mode === "global" ? "on no host" : "stopped";
+}
+
+/** `stopped` or `2 running, 1 done`. It is empty for a service whose tasks should run all the time. */
+export function describeWork(service: Service): string {
+  const { wanted, running, completed } = service;
+  const activity = activityOf(service);
+  if (!isJob(service) && wanted) return "";
+  if (activity === "running") return `${running - completed} running${completed ? `, ${completed} done` : ""}`;
+  return activity === "unfinished" ? `${completed} of ${wanted} done` : activity;
+}
+
+/** The stacks that have services, then those that have only a history. */
+export function stackNames({ services, deployments }: Overview): string[] {
+  const names = [services, deployments].flatMap((table: Table<{ stack: string }>) => Object.values(table).map((one) => one.stack).sort(compare));
+  return [...new Set(names)].filter(Boolean);
 }
 
 /** The id of a host's problem has the ids of all hosts that it concerns. */
@@ -255,7 +276,7 @@ export type Look = "running" | "starting" | "waiting" | "failed" | "done";
 /** How a task is drawn. */
 export function look(task: Task): Look {
   if (task.state === "running") return "running";
-  if (task.state === "complete") return "done";
+  if (task.state === "complete" || task.state === "shutdown") return "done";
   if (["failed", "rejected", "orphaned"].includes(task.state)) return "failed";
   if (task.error) return "waiting";
   return "starting";
@@ -268,7 +289,7 @@ export function taskName(task: Task, services: Table<Service>): string {
 }
 
 /** A service's name in its compose file: `web` for `shop_web`. */
-export const shortName = ({ name, stack }: Service): string => (stack && name.startsWith(`${stack}_`) && name.slice(stack.length + 1)) || name;
+export const shortName = ({ name, stack }: Pick<Service, "name" | "stack">): string => (stack && name.startsWith(`${stack}_`) && name.slice(stack.length + 1)) || name;
 
 /** Orders names as people do: host2 before host10. */
 export function compare(a: string, b: string): number {

@@ -9,6 +9,7 @@ import { Advice, Count, Dot, type PageProps, Section, Swatch, hostLink, listLink
 import { RouteLink } from "./routes";
 import { StackRow, byStack } from "./stacks";
 import { Story } from "./events";
+import { Name, Text } from "./text";
 
 const FIRST_PROBLEMS = 5;
 
@@ -64,7 +65,9 @@ function Summary({ cluster }: { cluster: Cluster }) {
     <div class="summary">
       <h1 class="state" aria-live="polite">
         <Dot level={summary.state} />
-        {summary.text}
+        <span>
+          <Text of={summary.text} />
+        </span>
       </h1>
       <p class="hint">
         {size(nodes, "host")}, {size(services, "service")}, {counted(running, "running task")}
@@ -108,6 +111,7 @@ const LINKS: Record<string, (name: string) => string> = {
 function ProblemText({ problem, hosts }: { problem: Problem; hosts: Host[] }) {
   const link = hosts.length ? hostLink : LINKS[problem.kind];
   const isHost = (word: string) => hosts.some((host) => host.name === word);
+  const name = <Name of={problem.name} />;
   const words = problem.text.split(/( )/);
   return (
     <div>
@@ -115,7 +119,7 @@ function ProblemText({ problem, hosts }: { problem: Problem; hosts: Host[] }) {
         <p>{words.map((word) => (isHost(word) ? <a href={hostLink(word)}>{word}</a> : word))}</p>
       ) : (
         <p>
-          {link ? <a href={link(problem.name)}>{problem.name}</a> : <strong>{problem.name}</strong>}: {problem.text}
+          {link ? <a href={link(problem.name)}>{name}</a> : <strong>{name}</strong>}: <Text of={problem.text} />
         </p>
       )}
       {problem.reason && (
@@ -176,14 +180,14 @@ const ServiceRow = still(({ service, routes, deployed, address }: RowProps) => (
     <span role="cell" class="name">
       <Swatch name={service.name} />
       <a href={serviceLink(service.name)} title={service.name}>
-        {shortName(service)}
+        <Name of={shortName(service)} />
       </a>
     </span>
     <span role="cell" class="count">
       <Count service={service} />
     </span>
     <span role="cell" class="image" title={service.image}>
-      {shortImage(service.image)}
+      <Name of={shortImage(service.image)} />
     </span>
     <span role="cell" class="ports">
       {routes?.map((route) => <RouteLink key={route.id} route={route} />)}

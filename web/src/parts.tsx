@@ -4,7 +4,8 @@ import { Component, type ComponentChildren, type VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { hue } from "./format";
 import type { Action } from "./actions";
-import { type Cluster, type Problem, type Service, isDone, isJob, jobState } from "./model";
+import { type Cluster, type Problem, type Service, describeWork } from "./model";
+import { Text } from "./text";
 
 /** What every page gets. `act` opens the dialog of an action; it is missing for those who may only look. */
 export interface PageProps {
@@ -28,6 +29,11 @@ export function still<P extends object>(draw: (props: P) => VNode): new () => Co
 export const serviceLink = (name: string): string => `#/services/${encodeURIComponent(name)}`;
 export const hostLink = (name: string): string => `#/hosts/${encodeURIComponent(name)}`;
 export const listLink = (page: string, query: string): string => `#/${page}${query && `?${new URLSearchParams({ q: query }).toString()}`}`;
+
+export function logsLink(stack: string, service = "", task = ""): string {
+  const query = new URLSearchParams(Object.entries({ service, task }).filter(([, value]) => value)).toString();
+  return `#/logs/${encodeURIComponent(stack)}${query && `?${query}`}`;
+}
 
 const ROWS = 30;
 
@@ -53,7 +59,8 @@ export const Dot = ({ level }: { level: string }) => <i class={`dot ${level}`} a
 /** How many tasks of a service run. */
 export function Count({ service }: { service: Service }) {
   const { running, wanted } = service;
-  if (isJob(service) || isDone(service)) return <>{jobState(service)}</>;
+  const work = describeWork(service);
+  if (work) return <>{work}</>;
   const level = running >= wanted ? "ok" : running ? "warning" : "bad";
   return (
     <>
@@ -74,13 +81,13 @@ export const Trouble = ({ problem }: { problem: Problem | undefined }) =>
 
 /** A text whose commands stand between backticks. */
 export function Advice({ text }: { text: string }) {
-  return <>{text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}</>;
+  return <>{text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={index}><Text of={part} /></code> : <Text of={part} />))}</>;
 }
 
 export const Remark = ({ children }: { children: ComponentChildren }) => (
   <p class="remark">
     <Dot level="warning" />
-    {children}
+    <span>{typeof children === "string" ? <Text of={children} /> : children}</span>
   </p>
 );
 
@@ -104,7 +111,7 @@ export const Facts = ({ of }: { of: [string, ComponentChildren][] }) => (
         value !== undefined && (
           <div key={name}>
             <dt>{name}</dt>
-            <dd>{value}</dd>
+            <dd>{typeof value === "string" ? <Text of={value} /> : value}</dd>
           </div>
         ),
     )}

@@ -2,9 +2,10 @@
 
 import { Chart } from "./chart";
 import { type Traffic, useDetail } from "./detail";
-import { count, counted, duration, local, milliseconds, perSecond } from "./format";
+import { count, counted, duration, milliseconds, perSecond, zoned } from "./format";
 import { type Cluster, type Route, type Service, byName, fitting } from "./model";
 import { Count, Dot, type PageProps, Remark, Section, serviceLink, useRows } from "./parts";
+import { Name, Text } from "./text";
 
 export function Routes({ cluster, now, query }: PageProps & { query: string }) {
   const fits = fitting(query);
@@ -72,7 +73,7 @@ const Row = ({ route, service, now }: { route: Route; service: Service | undefin
       <RouteLink route={route} />
     </span>
     <span role="cell" data-label="Service">
-      {service && <a href={serviceLink(service.name)}>{service.name}</a>}
+      {service && <a href={serviceLink(service.name)}><Name of={service.name} /></a>}
     </span>
     <span role="cell" data-label="Tasks">
       <span>{service && <Count service={service} />}</span>
@@ -82,7 +83,7 @@ const Row = ({ route, service, now }: { route: Route; service: Service | undefin
     </span>
     {route.reason && (
       <p role="cell" class="below reason">
-        {route.reason}
+        <Text of={route.reason} />
       </p>
     )}
   </div>
@@ -92,17 +93,17 @@ const Row = ({ route, service, now }: { route: Route; service: Service | undefin
 export const RouteLink = ({ route: { name, url } }: { route: Route }) =>
   url ? (
     <a href={url} target="_blank" rel="noreferrer">
-      {name}
+      <Name of={name} />
     </a>
   ) : (
-    <span>{name}</span>
+    <Name of={name} />
   );
 
 function Certificate({ route: { issuer, expires }, now }: { route: Route; now: number }) {
   if (!expires) return <span class="of">none</span>;
   const left = Date.parse(expires) - now;
   return (
-    <span title={`Valid until ${local(expires)}`}>
+    <span title={`Valid until ${zoned(expires)}`}>
       {left > 0 ? `${duration(left)} left` : "expired"} <span class="of">· {issuer}</span>
     </span>
   );

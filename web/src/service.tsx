@@ -3,18 +3,20 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { deployment, restart, rollBack, runJob, scale, updateImage } from "./actions";
 import { type ServiceDetail, useDetail } from "./detail";
-import { ago, counted, duration, local, shortImage } from "./format";
+import { ago, counted, duration, local, localNote, shortImage, zoned } from "./format";
+import { Runs, TaskLogLink, Timeline } from "./history";
 import { type Line, followLogs, merged } from "./logs";
-import { type Service, type Task, compare, isDone, isJob, isWanted, jobState, look, taskName } from "./model";
-import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
+import { type Host, type Service, type Task, activityOf, compare, describeWork, isJob, isWanted, look, shortName, taskName } from "./model";
+import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink, logsLink, still } from "./parts";
 import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
+import { Name, Text } from "./text";
 import { OwnVolumes } from "./volumes";
 
 type Props = PageProps & { service: Service };
 
 export function ServicePage({ cluster, now, act, service }: Props) {
-  const detail = useDetail<ServiceDetail>(`/api/swarm-agent/v1/ui/services/${service.id}`, 10_000, [
+  const detail = useDetail<ServiceDetail>(`/api/swarm-agent/v1/ui/services/${service.id}?secretive=1`, 10_000, [
     cluster.ofService.get(service.id),
     service,
   ]);
@@ -24,18 +26,18 @@ export function ServicePage({ cluster, now, act, service }: Props) {
   const [worst] = cluster.summary.problems.filter((one) => one.id === service.id || volumes.some(({ id }) => id === one.id));
   const problem = cluster.summary.problems.find((one) => one.id === service.id && one.kind === "service");
   const job = isJob(service);
-  const work = service.wanted || service.completed ? jobState(service) : "no run is under way";
-  const state = job || isDone(service) ? work : `${service.running} of ${counted(service.wanted, "task runs", "tasks run")}`;
+  const state = describeWork(service) || `${service.running} of ${counted(service.wanted, "task runs", "tasks run")}`;
+  const calm = activityOf(service) === "running" ? "ok" : "idle";
   return (
     <>
       <header class="title">
         <div>
-          <h1>
+          <h1 class="named">
             <Swatch name={service.name} />
-            {service.name}
+            <Name of={service.name} />
           </h1>
           <p aria-live="polite">
-            <Dot level={worst?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
+            <Dot level={worst?.severity ?? (service.update?.state === "updating" ? "busy" : calm)} />
             {state}
             <Trouble problem={problem ?? (worst && { ...worst, text: `${worst.name}: ${worst.text}`, reason: "" })} />
           </p>
@@ -57,6 +59,8 @@ export function ServicePage({ cluster, now, act, service }: Props) {
           <Section title="Tasks">
             <Slots detail={detail} cluster={cluster} now={now} service={service} shell={act && setShell} />
           </Section>
+          <Runs runs={detail?.runs ?? []} service={service} />
+          <Timeline entries={detail?.timeline ?? []} service={service} />
           <Logs cluster={cluster} service={service} />
         </div>
         <aside>
@@ -65,6 +69,8 @@ export function ServicePage({ cluster, now, act, service }: Props) {
               of={[
                 ["Image", shortImage(service.image)],
                 ["Mode", service.mode],
+                ["Schedule", service.schedule && `${service.schedule}${/TZ=|@every/.test(service.schedule) ? "" : " (UTC)"}`],
+                ["Next run", zoned(detail?.next_run ?? "")],
                 ["Stack", service.stack],
                 ["Deployed", ago(service.updated, now)],
                 ["Reach it at", detail?.reach.length ? <Reach of={detail.reach} /> : ""],
@@ -76,19 +82,47 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             <Section title="Explanation">
               <ul class="why">
                 {detail.why.map((text) => (
-                  <li key={text}>{text}</li>
+                  <li key={text}>
+                    <Text of={text} />
+                  </li>
                 ))}
               </ul>
             </Section>
           )}
-          {detail && (
-            <Section title="Compose file" note={<CopyButton text={detail.compose} />}>
-              <pre tabIndex={0}>{detail.compose}</pre>
-            </Section>
-          )}
+          {detail && <ComposeFile service={service} redacted={detail.compose} mayShow={!!act} />}
         </aside>
       </div>
       {shell && <ShellDialog task={shell.id} name={taskName(shell, cluster.services)} close={() => setShell(undefined)} />}
+    </>
+  );
+}
+
+const HIDDEN = '"…"';
+
+/** The browser gets the values only after the click. */
+function ComposeFile({ service, redacted, mayShow }: { service: Service; redacted: string; mayShow: boolean }) {
+  const [shown, setShown] = useState(false);
+  const hides = mayShow && redacted.includes(HIDDEN);
+  const button = (
+    <button class="quiet" onClick={() => setShown(!shown)}>
+      {shown ? "Hide values" : "Show values"}
+    </button>
+  );
+  return (
+    <Section title="Compose file" note={hides ? button : <CopyButton text={redacted} />}>
+      {hides && shown ? <WholeComposeFile service={service} /> : <pre tabIndex={0}>{redacted}</pre>}
+    </Section>
+  );
+}
+
+function WholeComposeFile({ service }: { service: Service }) {
+  const text = useDetail<ServiceDetail>(`/api/swarm-agent/v1/ui/services/${service.id}`, 60_000, [service.updated])?.compose;
+  if (!text) return <div class="loading" />;
+  return (
+    <>
+      <pre tabIndex={0}>{text}</pre>
+      {text.includes(HIDDEN) && <p class="hint">This stack has stored variables, so some values stay hidden.</p>}
+      <CopyButton text={text} />
     </>
   );
 }
@@ -104,7 +138,7 @@ const Reach = ({ of }: { of: string[] }) => (
             {place.replace(/^https?:\/\//, "")}
           </a>
         ) : (
-          place
+          <Text of={place} />
         )}
       </li>
     ))}
@@ -125,7 +159,9 @@ function Deployment({ detail, service, act, now }: Omit<Props, "cluster"> & { de
         <div class="note">{update && `${update.done} of ${counted(update.total, "task")}, started ${ago(update.started, now)}`}</div>
       </header>
       <progress max={update?.total || 1} value={update?.done ?? 0} aria-label="Updated tasks" />
-      <p>{(!paused && update?.waits_for) || message}</p>
+      <p>
+        <Text of={(!paused && update?.waits_for) || message} />
+      </p>
       {act && (
         <div class="actions">
           <button onClick={() => act(deployment(service, paused ? "continue" : "pause"))}>{paused ? "Continue" : "Pause"}</button>
@@ -155,8 +191,10 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
         return (
           <li key={`${slot}/${node}`}>
             <div class="slot">
-              <span class="name">{slot ? taskName(present, cluster.services) : host || service.name}</span>
-              <TaskState task={present} now={now} />
+              <span class="name">
+                <Name of={slot ? `${shortName(service)}.${slot}` : host || service.name} />
+              </span>
+              <TaskState task={present} host={cluster.nodes[present.node]} now={now} />
               <span class="where">{host ? <a href={hostLink(host)}>{host}</a> : "no host yet"}</span>
               {shell && present.state === "running" && (
                 <button class="quiet" onClick={() => shell(present)}>
@@ -164,7 +202,7 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
                 </button>
               )}
             </div>
-            {present.error && <p class="reason">{present.error}</p>}
+            <TaskEnd task={present} service={service} />
             {earlier.length > 0 && (
               <details>
                 <summary>
@@ -173,9 +211,13 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
                 <ol>
                   {earlier.map((old) => (
                     <li key={old.id}>
-                      <TaskState task={old} now={now} /> on {hostName(old.node) || "no host"}
-                      {old.error && <span class="reason">{old.error}</span>}
-                      {old.cause && <span class="reason">{old.cause}</span>}
+                      <TaskState task={old} host={cluster.nodes[old.node]} now={now} /> on {hostName(old.node) || "no host"}
+                      <TaskEnd task={old} service={service} />
+                      {old.cause && (
+                        <span class="reason">
+                          Why it started: <Text of={old.cause} />
+                        </span>
+                      )}
                     </li>
                   ))}
                 </ol>
@@ -190,14 +232,39 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
 
 const LEVELS = { running: "ok", starting: "busy", waiting: "warning", failed: "bad", done: "idle" };
 
-export const TaskState = ({ task, now }: { task: Task; now: number }) => (
-  <span class="task-state">
-    <Dot level={LEVELS[look(task)]} />
-    {task.state} <time datetime={task.since}>{duration(now - Date.parse(task.since))}</time>
-  </span>
-);
+/** A task that is no longer wanted has the state "running" until its host reports, which a lost host never does. */
+export function TaskState({ task, host, now }: { task: Task; host: Host | undefined; now: number }) {
+  const unwanted = task.state === "running" && !isWanted(task);
+  return (
+    <span class="task-state">
+      <Dot level={unwanted ? "idle" : LEVELS[look(task)]} />
+      {unwanted ? (host?.state === "ready" ? "stopping" : "given up") : `${task.state} `}
+      {!unwanted && <time datetime={task.since}>{duration(now - Date.parse(task.since))}</time>}
+    </span>
+  );
+}
+
+/** Why a task has ended, or cannot start. */
+export const TaskEnd = ({ task, service }: { task: Task; service: Service | undefined }) =>
+  task.end || task.error ? (
+    <p class="reason">
+      <Text of={task.end || task.error} /> {service && task.container && <TaskLogLink service={service} task={task.id} />}
+    </p>
+  ) : null;
 
 const MOST_LINES = 2000;
+
+const LiveLine = still(({ line, name }: { line: Line; name: string }) => (
+  <p class={line.error ? "stderr" : ""}>
+    <time title={zoned(line.time)}>{local(line.time).slice(11)}</time>
+    <b>
+      <Name of={name} />
+    </b>
+    <span>
+      <Text of={line.text} verbatim />
+    </span>
+  </p>
+));
 
 function Logs({ cluster, service }: { cluster: Props["cluster"]; service: Service }) {
   const [lines, setLines] = useState<Line[]>([]);
@@ -228,13 +295,13 @@ function Logs({ cluster, service }: { cluster: Props["cluster"]; service: Servic
   const word = filter.toLowerCase();
   const name = (line: Line) => {
     const task = cluster.tasks[line.task];
-    return task ? taskName(task, cluster.services) : line.task.slice(0, 8);
+    return task ? shortName({ ...service, name: taskName(task, cluster.services) }) : line.task.slice(0, 8);
   };
   const shown = word ? lines.filter((line) => `${name(line)} ${line.text}`.toLowerCase().includes(word)) : lines;
   return (
     <Section
       class="logs"
-      title="Logs"
+      title="Live log"
       note={
         <input
           type="search"
@@ -245,6 +312,9 @@ function Logs({ cluster, service }: { cluster: Props["cluster"]; service: Servic
         />
       }
     >
+      <p class="hint">
+        {localNote()}. <a href={logsLink(service.stack, service.name)}>Search past logs</a>
+      </p>
       <div
         class="log"
         role="log"
@@ -256,13 +326,9 @@ function Logs({ cluster, service }: { cluster: Props["cluster"]; service: Servic
         }}
       >
         {shown.map((line) => (
-          <p key={line.key} class={line.error ? "stderr" : ""}>
-            <time title={line.time}>{local(line.time).slice(11)}</time>
-            <b>{name(line)}</b>
-            <span>{line.text}</span>
-          </p>
+          <LiveLine key={line.key} line={line} name={name(line)} />
         ))}
-        {!shown.length && <p class="empty">{error || (word ? "No matching lines." : "No output yet.")}</p>}
+        {!shown.length && <p class="empty">{error || (word ? "No matching lines." : "No existing task has output.")}</p>}
       </div>
     </Section>
   );

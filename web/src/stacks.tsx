@@ -1,8 +1,8 @@
 // The heading of a stack in the list of services, with its deployments.
 
-import { ago, counted } from "./format";
-import { type Deployment, type Service, byName } from "./model";
-import { Dot } from "./parts";
+import { ago, count, counted, zoned } from "./format";
+import { ACTIVITIES, type Deployment, type Service, activityOf, byName } from "./model";
+import { Dot, logsLink } from "./parts";
 
 /** `name` is empty for the services that belong to no stack. `deployments`: the newest first. */
 export interface Stack {
@@ -22,12 +22,21 @@ export function byStack(services: Service[], deployments: Deployment[], fits: (n
   return [...stacks.values()].sort((a, b) => Number(!a.name) - Number(!b.name) || byName(a, b));
 }
 
+/** `3 services` if all run, or else `3 services: 2 running, 1 stopped`. */
+function describeServices(services: Service[]): string {
+  const all = counted(services.length, "service");
+  const activities = services.map(activityOf);
+  if (activities.every((one) => one === "running")) return all;
+  const present = ACTIVITIES.filter((word) => activities.includes(word));
+  return `${all}: ${present.map((word) => `${count(activities.filter((one) => one === word).length)} ${word}`).join(", ")}`;
+}
+
 export function StackRow({ stack: { name, services, deployments }, now }: { stack: Stack; now: number }) {
   const [last] = deployments;
   const title = (
     <>
       <h3 title={name}>{name || "Without a stack"}</h3>
-      <span class="size">{counted(services.length, "service")}</span>
+      <span class="size">{describeServices(services)}</span>
     </>
   );
   return (
@@ -51,6 +60,9 @@ export function StackRow({ stack: { name, services, deployments }, now }: { stac
         ) : (
           <div class="title">{title}</div>
         )}
+        <a class="to-log" href={logsLink(name)} aria-label={`Logs of ${name || "services without a stack"}`}>
+          Logs
+        </a>
       </div>
     </div>
   );
@@ -69,7 +81,7 @@ const DeploymentLine = ({ deployment: { number, result, restores, user, commit, 
     <span class="commit" title={commit}>
       {commit.replace(/^(\w{8})\w+/, "$1")}
     </span>
-    <span class="time" title={time}>
+    <span class="time" title={zoned(time)}>
       {ago(time, now)}
     </span>
   </li>

@@ -1,8 +1,9 @@
 // Managed volumes: which host has each one, who uses it, how safe its data is, and how far its move is.
 
-import { ago, bytes, count, duration, local } from "./format";
+import { ago, bytes, count, duration, zoned } from "./format";
 import { type Cluster, type Volume, byName, fitting } from "./model";
 import { Dot, type PageProps, Remark, Section, hostLink, serviceLink, useRows } from "./parts";
+import { Name, Text, withoutPasswords } from "./text";
 
 export function Volumes({ cluster, now, query }: PageProps & { query: string }) {
   const fits = fitting(query);
@@ -74,10 +75,10 @@ function Row({ volume, cluster, now }: Omit<TableProps, "volumes"> & { volume: V
     <div role="row" class="row">
       <span role="cell" class="name">
         <Dot level={volume.state} />
-        {volume.name}
+        <Name of={volume.name} />
       </span>
       <span role="cell" data-label="Host">
-        {host ? <a href={hostLink(host.name)}>{host.name}</a> : <span class="of">none</span>}
+        {host ? <a href={hostLink(host.name)}><Name of={host.name} /></a> : <span class="of">none</span>}
       </span>
       <span role="cell" data-label="Size">
         {volume.size === null ? <span class="of">unknown</span> : bytes(volume.size)}
@@ -85,7 +86,7 @@ function Row({ volume, cluster, now }: Omit<TableProps, "volumes"> & { volume: V
       <span role="cell" data-label="Used by" class="links">
         {users.map((name) => (
           <a key={name} href={serviceLink(name)}>
-            {name}
+            <Name of={name} />
           </a>
         ))}
         {!users.length && <span class="of">no service</span>}
@@ -104,7 +105,7 @@ function Row({ volume, cluster, now }: Omit<TableProps, "volumes"> & { volume: V
           {volume.move && <Move volume={volume} move={volume.move} cluster={cluster} />}
           {volume.notes.map((text) => (
             <p key={text} class="reason">
-              {text}
+              <Text of={text} />
             </p>
           ))}
         </div>
@@ -118,7 +119,7 @@ function LastBackup({ backup: { state, last }, now }: { backup: Volume["backup"]
   return (
     <span>
       {last ? (
-        <span title={local(last)}>{ago(last, now)}</span>
+        <span title={zoned(last)}>{ago(last, now)}</span>
       ) : (
         <span class="of">{state === "none" ? "no schedule" : "none yet"}</span>
       )}
@@ -133,7 +134,7 @@ function Proven({ proof, now }: { proof: Volume["proof"]; now: number }) {
   const wrong = state === "failed" || state === "overdue";
   return (
     <span>
-      {last ? <span title={local(last)}>{ago(last, now)}</span> : <span class="of">{state === "waiting" ? "not yet" : "never"}</span>}
+      {last ? <span title={zoned(last)}>{ago(last, now)}</span> : <span class="of">{state === "waiting" ? "not yet" : "never"}</span>}
       {(wrong || state === "running") && <em class={wrong ? "tag warning" : "tag"}>{state === "failed" ? "latest failed" : state}</em>}
       {last && (
         <small class="of" title={text}>
@@ -151,9 +152,9 @@ function Offsite({ offsite, now }: { offsite: Volume["offsite"]; now: number }) 
   return (
     <span>
       {last ? (
-        <span title={local(last)}>{duration(now - Date.parse(last))} old</span>
+        <span title={zoned(last)}>{duration(now - Date.parse(last))} old</span>
       ) : (
-        <span class="of" title={reason}>
+        <span class="of" title={withoutPasswords(reason)}>
           {state === "uncovered" ? "no copy" : "none yet"}
         </span>
       )}

@@ -133,7 +133,8 @@ def test_one_command_finds_each_cause_with_its_lines(viewer):
     ):
         said = eventually(lambda service=service: viewer.type(f"swarm explain {service}"))
         assert said.count(cause) == said.count(f"| {line}") == 1 and "deployment 11" in said
-    assert [run["Result"] for run in json.loads(viewer.type("swarm job ls --json"))] == ["failed", "succeeded"]
+    [job] = json.loads(viewer.type("swarm job ls --json"))
+    assert [run["Result"] for run in job["Runs"]] == ["failed", "succeeded"]
 
 
 def test_each_line_appears_once_also_after_the_stack_is_down(shop, viewer):

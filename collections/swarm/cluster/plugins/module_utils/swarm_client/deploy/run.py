@@ -18,7 +18,7 @@ from ..api.errors import ClientError
 from ..api.polling import poll
 from ..api.reading import Access
 from ..api.waits import Tell, explain_wait, tell_nobody
-from ..resources import history, repositories, volumes
+from ..resources import history, logs, repositories, volumes
 from ..resources.routes import HOST_LABEL, route_list
 from ..resources.service import Services
 from ..resources.stack_variables import VariablesChanged, digest_of, read_variables

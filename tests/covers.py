@@ -39,7 +39,7 @@ ROWS = (
     ("A/*encryption* L/*encryption* S/*encryption* A/*wireguard*", "encrypted_*"),
     ("A/node/checks/* A/paths/* A/*/faults.py A/model/host/checks.py A/manager/dispatcher/clocks.py", "quiet_failures"),
     ("A/dns/* A/resolvers.py", "dns"),
-    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_* page_gateway page_build page_states"),
+    ("A/gateway/* A/overview/* A/api/ui.py web/*", "web_* page_gateway page_build page_states page_history"),
     ("A/gossip/* A/management/* A/manager/dispatcher/*", "failures hostile_member moving growth"),
     ("A/identity/* A/pki/* A/manager/root_rotation.py", "pki moving repairs"),
     ("A/images/* A/transfers/* A/manager/image* A/worker/pull*", "images image_transfer spares disk_upkeep"),

@@ -244,8 +244,8 @@ def test_exec_and_logs_work_from_the_manager(lab: Lab, first: Host) -> None:
 @pytest.mark.row("exec and logs")
 def test_logs_outlive_their_rotation_and_their_service(first: Host) -> None:
     client = Client(first.socket())
-    script = "for i in $(seq 0 7); do sleep 1; seq $((i*1000+1)) $((i+1))000; done; printf '%100000s\\n' x; sleep 1d"
-    lines = [*map(str, range(1, 8001)), "x".rjust(100_000)]
+    script = "for i in $(seq 0 7); do sleep 1; seq $((i*1000+1)) $((i+1))000; done; printf '%40000s\\n' x; sleep 1d"
+    lines = [*map(str, range(1, 8001)), "x".rjust(40_000)]
     limits = {"three": ("max-file=3",), "packed": ("max-file=3", "compress=true"), "one": ()}
     for name, options in limits.items():
         logging = ["--log-driver=json-file", *(f"--log-opt={option}" for option in ("max-size=100k", *options))]

@@ -147,6 +147,6 @@ def test_each_line_appears_once_also_after_the_stack_is_down(shop, viewer):
 def test_nothing_is_left_after_forget(lab, shop):
     shop.type("swarm down --forget")
     eventually(
-        lambda: not any(host.exec("find /var/lib/docker -path '*/swarm-logs/*/shop/*.json*'").out for host in lab)
+        lambda: not any(host.exec("find /var/lib/docker -path '*/swarm-logs/*/shop/*' -type f").out for host in lab)
     )
     shop.type("swarm explain worker", code=1)

@@ -121,6 +121,8 @@ def _queries(stack: MarkedStack, pattern: str, acting_as: str) -> list[str]:
     }
     if pattern == "/events":
         return [urlencode({"since": 1, "until": int(time.time())})]
+    if pattern.startswith(f"{OURS}/logs"):  # it refuses the parameters of others
+        return [urlencode({"stack": it, "services": stack.service["Spec"]["Name"]}) for it in (stack.name, acting_as)]
     if pattern.endswith("/archive"):
         return ["path=/data", "path=/content"]
     if "{" in pattern:

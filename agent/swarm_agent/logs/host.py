@@ -94,7 +94,8 @@ class HostLogs:
         """Yield this host's answer to a search, once the purge with this token is done."""
 
         def prepare(keeper: LogKeeper) -> tuple[Path, LogNotice]:
-            keeper.purge({query.stack: purge} if purge else {})
+            if purge:
+                keeper.purge({query.stack: purge})
             return keeper.find_stack(query.stack), keeper.list_sources(query.stack)
 
         await self._change(LogKeeper.follow_rotations)
@@ -102,7 +103,7 @@ class HostLogs:
             folder, sources = await self._call(prepare)
         except OSError as error:
             yield encode_notice(LogNotice(NoticeKind.SOURCES))
-            yield encode_notice(LogNotice(NoticeKind.FAILED, f"cannot use the kept logs: {error.strerror or error}"))
+            yield encode_notice(LogNotice(NoticeKind.UNREACHABLE, f"cannot use its logs: {error.strerror or error}"))
             return
         yield encode_notice(sources)
         if self._problem:

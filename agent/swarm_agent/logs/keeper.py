@@ -35,6 +35,7 @@ class LogKeeper:
     def __init__(self, root: Path, budget: int, days: int, purges_file: Path) -> None:
         self.root, self._days, self._purges_file = root, days, purges_file
         self._purged: dict[str, list[str]] = {}
+        self._has_unsaved_purges = False
         with contextlib.suppress(FileNotFoundError, msgspec.MsgspecError):
             self._purged = msgspec.json.decode(purges_file.read_bytes(), type=dict[str, list[str]])
         self.watches: FileWatches[LiveLog] = FileWatches()
@@ -86,21 +87,27 @@ class LogKeeper:
 
     def purge(self, tokens: Mapping[str, str]) -> None:
         """Delete all lines of each stack whose token is new."""
-        due = {stack: token for stack, token in tokens.items() if token not in self._purged.get(stack, ())}
-        if not due:
-            return
-        for stack, token in due.items():
-            for service in _list_paths(self.find_stack(stack)):
-                try:
-                    _try_each(self._links.erase, layout.list_live_logs(service))
-                finally:
-                    self.segments.expire(service, sys.maxsize)
-                _sync_folder(service if service.exists() else self.root)
-            self._purged[stack] = [*self._purged.pop(stack, ()), token][-REMEMBERED_TOKENS:]
-        self._purged = dict(list(self._purged.items())[-4 * MOST_PURGES :])
-        self._save_purges()
+        due = [stack for stack, token in tokens.items() if token not in self._purged.get(stack, ())]
+        try:
+            _try_each(lambda stack: self._purge_stack(stack, tokens[stack]), due)
+        finally:
+            if self._has_unsaved_purges:
+                self._save_purges()
+
+    def _purge_stack(self, stack: str, token: str) -> None:
+        _try_each(self._purge_service, _list_paths(self.find_stack(stack)))
+        self._purged[stack] = [*self._purged.pop(stack, ()), token][-REMEMBERED_TOKENS:]
+        self._has_unsaved_purges = True
+
+    def _purge_service(self, service: Path) -> None:
+        try:
+            _try_each(self._links.erase, layout.list_live_logs(service))
+        finally:
+            self.segments.expire(service, sys.maxsize)
+        _sync_folder(service if service.exists() else self.root)
 
     def _save_purges(self) -> None:
+        self._purged = dict(list(self._purged.items())[-4 * MOST_PURGES :])
         temporary = self._purges_file.with_suffix(".new")
         temporary.parent.mkdir(mode=0o700, exist_ok=True)
         with temporary.open("wb") as file:
@@ -109,6 +116,7 @@ class LogKeeper:
             os.fsync(file.fileno())
         temporary.replace(self._purges_file)
         _sync_folder(temporary.parent)
+        self._has_unsaved_purges = False
 
     def list_sources(self, stack: str) -> LogNotice:
         services = _list_paths(self.find_stack(stack))

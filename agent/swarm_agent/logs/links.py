@@ -36,6 +36,8 @@ class EngineLinks:
             live.folder.mkdir(parents=True, exist_ok=True)
             (live.folder / ENGINE).unlink(missing_ok=True)
             (live.folder / ENGINE).symlink_to(current)
+            if times := [file.stat().st_mtime_ns for file in _list_compressed_files(current)]:
+                note_gap(live.service, Gap(min(times), max(times), GapReason.ROTATED))
         compresses = options.get("compress", "").lower() in ("1", "t", "true")
         if "max-size" in options and (options.get("max-file", "1") == "1" or compresses):
             self._single.add(live)
@@ -74,12 +76,21 @@ class EngineLinks:
 
     def erase(self, live: LiveLog) -> None:
         """Erase the lines that the engine still has, so that `docker service logs` does not show them either."""
-        self.update(live)
-        for file in live.list_files():
-            blank_out(file)
-        if (current := _find_current(live)) is not None:
-            for compressed in current.parent.glob(f"{current.name}.*{COMPRESSED}"):
-                compressed.unlink(missing_ok=True)
+        current, files = _find_current(live), live.list_files()
+        try:
+            self.update(live)
+            files = live.list_files()
+        except OSError:  # as on a full disk; the engine may have files without a link
+            files += _list_engine_files(current) if current else []
+        for file in files:
+            with contextlib.suppress(FileNotFoundError):
+                blank_out(file)
+        for compressed in _list_compressed_files(current) if current else ():
+            compressed.unlink(missing_ok=True)
+
+
+def _list_compressed_files(current: Path) -> list[Path]:
+    return list(current.parent.glob(f"{current.name}.*{COMPRESSED}"))
 
 
 def _find_current(live: LiveLog) -> Path | None:

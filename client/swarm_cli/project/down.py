@@ -64,7 +64,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         entries = counted(len(state.history), "entry", "entries")
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
     if options.forget and state.level >= logs.LEVEL:
-        plan.notes.append("The logs are deleted on all hosts.")
+        plan.notes.append("The logs are deleted; a host that is down does that when it returns.")
     plan.notes += [
         f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
     ]

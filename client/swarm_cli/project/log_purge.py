@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from swarm_cli.session import Session
 from swarm_client.api import caller
+from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.logs import GAP, Search, purge_logs
 from swarm_client.resources.patch import read
 
 from .known import check_name
+from .log_streams import EngineLog
 from .stack import Stack
 
 
@@ -25,10 +27,17 @@ def purge_stack(session: Session, stack: Stack, has_consent: bool) -> None:
     left = [f"{host} deletes its logs as soon as it can ({reason})" for host, reason in waiting.items()]
     for service in stack.listed(runs=True) if confirmation.unkept else ():
         tasks = [task for task in stack.tasks([service]) if task["ID"] in confirmation.unkept]
-        drivers = {read(task, "Spec.LogDriver.Name") for task in tasks if stack.host(task) not in waiting}
-        is_running = any(task["Status"]["State"] == "running" for task in tasks)  # a rejected task has no log
-        if drivers - {"none", "json-file", None} or (is_running and drivers - {"none"}):
-            left.append(f"the log driver of {stack.short(service)} keeps its own lines; delete them there")
+        if any(_has_other_lines(stack, task) for task in tasks if stack.host(task) not in waiting):
+            left.append(f"the log driver of {stack.short(service)} still has lines; delete them there")
     if left:
         raise ClientError("\n".join(["the logs are deleted, with these exceptions:", *left]))
     output.line("The logs are deleted on all hosts.")
+
+
+def _has_other_lines(stack: Stack, task: Json) -> bool:
+    """Tell whether a task that no host keeps has a log. Its spec does not name the engine's default driver."""
+    driver = read(task, "Spec.LogDriver.Name")
+    if driver and driver != "json-file":
+        return bool(driver != "none")
+    log = EngineLog(stack.manager.socket, task, "", {"tail": 1})
+    return bool(list(log.lines(follow=False)) or log.problem)

@@ -148,7 +148,8 @@ class _Reader:
     def _read_kept(self, search: Search) -> Iterator[Line]:
         last_times: dict[str, str] = {}
         for line in search.read_lines():
-            service, last_times[line.task] = line.service.removeprefix(f"{self._stack.name}_"), line.time
+            service = line.service.removeprefix(f"{self._stack.name}_")
+            last_times[line.task] = max(line.time, last_times.get(line.task, ""))
             if line.task in self.logs:
                 name = self.logs[line.task].name
             elif line.slot or not self._options.requests:

@@ -9,8 +9,11 @@ from types import SimpleNamespace
 
 from swarm_agent.logs import segments
 from swarm_agent.logs.keeper import DAY, LogKeeper
+from swarm_agent.model.objects import Task
 from swarm_agent.model.stack.logs import KeptRequest, LogOrders
 from tests.support.waiting import until
+
+from .kit import Container
 
 
 async def rotate(container):
@@ -147,3 +150,29 @@ async def test_a_host_that_leaves_deletes_its_logs(host):
     await host.stop(leave=True)
     assert not host.root.parent.exists()
     host.start()
+
+
+def fail_for_space(*_, **__):
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
+async def test_a_purge_on_a_full_disk_erases_all_and_is_not_repeated(host, monkeypatch):
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr(os, "link", fail_for_space)
+        full_disk.setattr(LogKeeper, "_save_purges", fail_for_space)
+        container = await host.run("a")
+        container.say("hunter2")
+        await host.texts(purge="token")
+        assert b"hunter2" not in container.file.read_bytes()
+    container.say("later")
+    await host.texts(purge="token")
+    await host.restart()
+    await until(lambda: container.file.stat().st_nlink == 2)
+    assert await host.texts(purge="token") == ["later"]
+
+
+async def test_files_that_the_engine_has_compressed_before_the_upgrade_are_a_named_gap(host):
+    container = Container(host.folder / "containers/a")
+    container.file.with_suffix(".log.1.gz").touch()
+    await host.logs.keep(Task(id="a", service_name="web"), container.file, {}, has_ended=True)
+    assert await host.texts("") == [] and "may be missing" in host.notices[0]

@@ -7,7 +7,7 @@ import pytest
 from swarm_agent.manager.control.levels import raise_to
 from swarm_agent.manager.predicates import accepts_tasks
 from swarm_agent.model import levels
-from swarm_agent.model.host.checks import MAX_FAULTS, CheckReport
+from swarm_agent.model.host.checks import MAX_FAULTS, MEANINGS, CheckReport
 from swarm_agent.model.objects import AgentDescription, Fault, Node, NodeDescription, NodeStatus
 from swarm_agent.model.session import Heartbeat, Hello
 from swarm_agent.model.times import SECOND
@@ -120,7 +120,7 @@ def test_a_report_is_bounded_and_its_texts_stay_text():
     async def scenario(world):
         many = [Fault(f"c{n % 100}", subject=f"{n}{{host}}", detail="\x1b[2J{0}\n" + "x" * 999) for n in range(3000)]
         await connect(world, "a", CheckReport(faults=[*many, Fault(check="clock")]))
-        assert 0 < len(problems(world)) <= 20 * MAX_FAULTS
+        assert 0 < len(problems(world)) <= 2 * len(MEANINGS) * MAX_FAULTS
         assert all(it.reason.isprintable() and len(it.reason) < 500 and it.kind != "clock" for it in problems(world))
 
     simulate(scenario)

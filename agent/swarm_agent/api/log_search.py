@@ -207,7 +207,8 @@ async def merge_answers(
             if answers and all(it.lines for it in answers):
                 until = min(_time_of(it.lines[-1]) for it in answers)
                 due = [line for answer in answers for line in answer.take_lines(until)]
-                yield b"".join(sorted(due, key=_time_of))
+                due.sort(key=_time_of)
+                yield b"".join(due)
             else:
                 yield b"\n"
 

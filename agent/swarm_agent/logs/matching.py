@@ -12,6 +12,7 @@ from itertools import compress, repeat
 from operator import attrgetter
 
 from swarm_agent.model.stack.logs import LONGEST_LINE
+from swarm_client.rules.patterns import COLOURS
 
 from .records import PIECE, OutputRecord, decode_block
 
@@ -30,20 +31,23 @@ class LineMatcher:
 
     def match_block(self, block: bytes) -> list[OutputRecord]:
         has_pieces = bool(self._unfinished) or _may_have_piece(block)
-        if not has_pieces and self._literal not in block and b"\0" not in block:
+        may_have_colours = has_pieces or b"\\u001b" in block
+        if not may_have_colours and self._literal not in block and b"\0" not in block:
             return []
         records, is_damaged = decode_block(block)
         self.saw_damage |= is_damaged
-        return self._select(list(self._join_pieces(records)) if has_pieces else records)
+        return self._select(list(self._join_pieces(records)) if has_pieces else records, may_have_colours)
 
     def match_rest(self) -> list[OutputRecord]:
         """Return the matching lines that have no end, after the last block."""
-        return self._select(list(self._unfinished.values()))
+        return self._select(list(self._unfinished.values()), may_have_colours=True)
 
-    def _select(self, lines: list[OutputRecord]) -> list[OutputRecord]:
+    def _select(self, lines: list[OutputRecord], may_have_colours: bool) -> list[OutputRecord]:
         if not self._pattern.pattern:
             return lines
         texts = map(str.rstrip, map(_text_of, lines), repeat("\r\n"))
+        if may_have_colours:
+            texts = map(COLOURS.sub, repeat(""), texts)
         return list(compress(lines, map(self._pattern.search, texts)))
 
     def _join_pieces(self, records: list[OutputRecord]) -> Iterator[OutputRecord]:

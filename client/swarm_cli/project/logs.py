@@ -26,7 +26,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.resources.logs import FAILED, LEVEL, UNREACHABLE, Search
 from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import level_of
-from swarm_client.rules.patterns import compile_pattern
+from swarm_client.rules.patterns import COLOURS, compile_pattern
 from swarm_client.rules.values import SECOND, duration
 
 from .log_purge import purge_stack
@@ -80,7 +80,8 @@ def _time(text: str) -> float:
     try:
         return max(float(time.time() - duration(text) / SECOND), 1.0)
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is neither an age such as 10m nor a time") from None
+        examples = "an age such as 10m nor a time such as 2026-01-31T14:00"
+        raise argparse.ArgumentTypeError(f"{text!r} is neither {examples}") from None
 
 
 class _Reader:
@@ -143,7 +144,7 @@ class _Reader:
 
     def _read_engine(self, log: EngineLog, *, follow: bool) -> Iterator[Line]:
         pattern = self._options.grep
-        return (line for line in log.lines(follow) if pattern is None or pattern.search(line[2]))
+        return (line for line in log.lines(follow) if pattern is None or pattern.search(COLOURS.sub("", line[2])))
 
     def _read_kept(self, search: Search) -> Iterator[Line]:
         last_times: dict[str, str] = {}
@@ -152,7 +153,7 @@ class _Reader:
             last_times[line.task] = max(line.time, last_times.get(line.task, ""))
             if line.task in self.logs:
                 name = self.logs[line.task].name
-            elif line.slot or not self._options.requests:
+            elif line.slot or not (self._options.requests or service in self._colours):  # a job has no slot
                 name = f"{service}.{line.slot or line.host}"
             else:
                 name = service
@@ -218,7 +219,13 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4096), hard))
     reader = _Reader(stack, options, output)
     search = reader.begin_search() if is_kept and (options.since or not options.follow) else None
-    services = _choose_services(stack, options.services, search.services if search else [])
+    try:
+        services = _choose_services(stack, options.services, search.services if search else [])
+    except ClientError:
+        if search is not None:  # a missing host may have the only trace of the service
+            next(search.read_lines(), None)
+            output.warn(notice.text for notice in search.notices if notice.kind == UNREACHABLE)
+        raise
     for note in stack.stopped(services):
         output.aside(f"{note}." if is_kept else f"{note}. A stopped service has no log.")
     if not is_kept and options.grep:
@@ -259,9 +266,10 @@ def _choose_services(stack: Stack, names: list[str], logged: list[str]) -> list[
     present = {stack.short(service): service for service in stack.listed(runs=True)}
     known = sorted({*present, *(name.removeprefix(f"{stack.name}_") for name in logged)})
     wanted = [name.replace(".", "-") for name in names]
-    if unknown := [name for name in wanted if name not in known]:
+    if unknown := [name for name in names if name.replace(".", "-") not in known]:
         lasting = [name for name in known if name in present or "-run-" not in name]
-        raise ClientError(f"{stack} has no service {unknown[0]}; it has {', '.join(lasting)}")
+        remedy = "choose a replica with --index" if unknown[0].rpartition(".")[2].isdecimal() else ""
+        raise ClientError(f"{stack} has no service {unknown[0]}; it has {', '.join(lasting)}", remedy=remedy)
     return [service for name, service in present.items() if not wanted or name in wanted]
 
 

@@ -90,6 +90,7 @@ async def test_a_purge_needs_consent_and_the_whole_stack(shop, host):
 async def test_a_lost_host_fails_a_search_and_gets_the_purge_when_it_returns(shop, host):
     node = await add_lost_host(shop)
     assert "warning: the logs of host lost are missing" in await shop("logs")
+    assert "host lost" in await shop("logs only-there", code=1)
     said = await shop("logs --grep web", code=1)
     assert "web of shop" in said and "host lost" in said
     assert "lost deletes its logs as soon as it can" in await shop("logs --purge --yes", code=1)

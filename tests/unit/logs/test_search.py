@@ -165,3 +165,9 @@ async def test_hosts_are_merged_by_time_and_missing_ones_are_named(host, tmp_pat
     assert sources == {"Notice": "sources", "Services": ["shop_web"], "Unkept": ["journald"]}
     assert [(it["Notice"], it["Host"]) for it in (down, invalid)] == [("unreachable", "h2"), ("unreachable", "h3")]
     assert [(it["Text"], it["Host"]) for it in lines] == [(str(number), f"h{number % 2}") for number in range(4000)]
+
+
+async def test_a_pattern_ignores_colours(host):
+    line = "\x1b[38;5;3mERROR\x1b[0m: mail failed"
+    (await host.run("a")).say(line)
+    assert await host.texts(grep="ERROR: mail") == await host.texts(grep="^ERROR") == [line]

@@ -90,6 +90,8 @@ def read_last_lines(client: Client, stack: str, task_ids: Sequence[str], count: 
     else:
         is_complete = found.by_task.keys() >= set(task_ids)
         found.notices += [] if is_complete else [notice.text for notice in search.notices]
+        for task_id in search.unkept if not search.notices else ():
+            found.notices.append(f"hosts keep only the log driver json-file; try `swarm logs --task {task_id[:12]}`")
     return found
 
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import re
 import warnings
 
+COLOURS = re.compile(r"\x1b\[[0-9;]*m")
+"""Lines are printed without them, and so they are matched without them."""
+
 
 def compile_pattern(text: str) -> re.Pattern[str]:
     """Compile a regular expression. Raises ValueError, also for grep's classes, which would silently match nothing."""

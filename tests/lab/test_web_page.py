@@ -164,15 +164,19 @@ def test_a_host_is_drained_and_activated(page: Page, host1: Host) -> None:
     assert host1.docker("node inspect host2 --format {{.Spec.Availability}}").out == "active"
 
 
-def test_a_job_can_be_run_again(page: Page, host1: Host) -> None:
+@pytest.mark.parametrize(
+    ("stack", "command"), [("", "docker service update --force backup"), ("night", "swarm -p night job run backup")]
+)
+def test_a_job_can_be_run_again(page: Page, host1: Host, stack: str, command: str) -> None:
     def completed() -> list[str]:
         return [task["id"] for task in tasks(host1, "backup") if task["current"].startswith("Complete")]
 
-    host1.docker("service create --detach --name backup --mode replicated-job alpine true")
+    label = f"--label com.docker.stack.namespace={stack}" if stack else ""
+    host1.docker(f"service create --detach --name backup {label} --mode replicated-job alpine true")
     eventually(completed)
     first = completed()
     show(page, "services/backup")
-    confirm(page, "Run now", "docker service update --force backup")
+    confirm(page, "Run now", command)
     eventually(lambda: completed() not in ([], first))
     expect(page.locator(".runs li").first).to_contain_text("succeeded")
     host1.docker("service rm backup")

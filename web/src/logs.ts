@@ -10,6 +10,8 @@ export interface Line {
   text: string;
 }
 
+export const stripColours = (text: string) => text.replace(/\x1b\[[0-9;]*m/g, "");
+
 let keys = 0;
 
 const RETRY = 2000; // milliseconds
@@ -81,5 +83,5 @@ async function* read(body: ReadableStream<Uint8Array>): AsyncGenerator<Line[]> {
 function parse(line: string, error: boolean): Line {
   const [, time = "", details = "", text = line] = /^(\d\S+) (\S*) ?([^]*)$/.exec(line.trimEnd()) ?? [];
   const task = /com\.docker\.swarm\.task\.id=([^,]+)/.exec(details)?.[1] ?? "";
-  return { key: ++keys, time, task, error, text };
+  return { key: ++keys, time, task, error, text: stripColours(text) };
 }

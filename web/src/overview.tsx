@@ -146,7 +146,7 @@ function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map
             <span role="columnheader">Tasks</span>
             <span role="columnheader">Image</span>
             <span role="columnheader">{routes.size ? "Names and ports" : "Ports"}</span>
-            <span role="columnheader">Deployed</span>
+            <span role="columnheader">Changed</span>
           </div>
           {shown.map((row) =>
             "id" in row ? (

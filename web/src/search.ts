@@ -1,6 +1,7 @@
 // The search of the hosts' kept logs. The agent's model/stack/logs.py has the format.
 
 import { request } from "./api";
+import { stripColours } from "./logs";
 import { local } from "./format";
 
 export const LIMIT = 1000;
@@ -57,7 +58,7 @@ export async function searchLogs({ stack, service, task }: Scope, filter: Filter
   const found: Found = { lines: [], notices: [], services: [], unkept: [], older: "" };
   try {
     for await (const entry of readEntries(body!)) {
-      if (!("Notice" in entry)) found.lines.push(entry);
+      if (!("Notice" in entry)) found.lines.push({ ...entry, Text: stripColours(entry.Text) });
       else if (entry.Notice !== "sources") found.notices.push(entry);
       else [found.services, found.unkept] = [entry.Services ?? [], entry.Unkept ?? []];
       if (found.lines.length > LIMIT) found.older = exactSeconds(found.lines.shift()!.Time);

@@ -47,7 +47,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             {service.mode === "replicated" && <button onClick={() => act(scale(service))}>Scale</button>}
             <button onClick={() => act(updateImage(service))}>Update image</button>
             {detail?.can_roll_back && !isUnderWay(service) && <button onClick={() => act(rollBack(service))}>Roll back</button>}
-            <button onClick={() => act(job ? runJob(service) : restart(service))}>{job ? "Run now" : "Restart"}</button>
+            <button onClick={() => act(job ? runJob(service, cluster.summary.level) : restart(service))}>{job ? "Run now" : "Restart"}</button>
           </div>
         )}
       </header>
@@ -72,7 +72,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
                 ["Schedule", service.schedule && `${service.schedule}${/TZ=|@every/.test(service.schedule) ? "" : " (UTC)"}`],
                 ["Next run", zoned(detail?.next_run ?? "")],
                 ["Stack", service.stack],
-                ["Deployed", ago(service.updated, now)],
+                ["Changed", ago(service.updated, now)],
                 ["Reach it at", detail?.reach.length ? <Reach of={detail.reach} /> : ""],
               ]}
             />

@@ -35,7 +35,8 @@ _IMAGE = r"(?!.*\.\.)[A-Za-z0-9][A-Za-z0-9_.:/-]*"
 _CHANGES = {
     # The spec and version that an update needs, and the digest that an image's name has now.
     "GET": rf"/(services|nodes)/{_TERM}|/distribution/{_IMAGE}/json",
-    "POST": rf"/(services|nodes)/{_TERM}/update|/swarm-agent/v1/services/{_TERM}/(pause|continue)",
+    "POST": rf"/(services|nodes)/{_TERM}/update|/swarm-agent/v1/services/{_TERM}/(pause|continue)"
+    rf"|/swarm-agent/v1/jobs/{_TERM}/runs",
 }
 
 LOOPBACK = ("127.0.0.1", "localhost", "::1")

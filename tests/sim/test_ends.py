@@ -25,11 +25,11 @@ NEVER = RestartPolicy(condition="none")
 SINGLE = ServiceMode(replicated_job=ReplicatedJob(max_concurrent=1, total_completions=1))
 
 
-def simulate(story, level=V0_8):
+def simulate(story, level=V0_8, **options):
     """Turn a story that takes a world into a test."""
 
     async def main():
-        async with world() as w:
+        async with world(**options) as w:
             await w.store.update(lambda tx: levels.raise_to(tx, level))
             await story(w)
 
@@ -200,3 +200,11 @@ async def test_a_global_job_fails_if_one_host_does_and_misses_without_hosts(w):
         await w.set_node(node_id, availability="pause")
     await asyncio.sleep(60)
     assert count_causes(w)[-1] == ("no-host", 1)
+
+
+@functools.partial(simulate, placing=True)
+async def test_a_run_that_finds_no_host_is_a_problem(w):
+    template = {"placement": Placement(constraints=["node.hostname==typo"])}
+    job = await w.create(name="job", mode=SINGLE, labels={"swarm.job.cron": "@yearly"}, template=template)
+    await settle(w.store.update(lambda tx: start_run(tx, "job", replaces=False)))
+    assert read_problem(w, job) == "its run cannot start"

@@ -199,7 +199,7 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
         case Cause.UPDATE:
             return f"an update replaced the previous task{f' (started at {task.update})' if task.update else ''}"
         case Cause.JOB:
-            return "a run of the job was due"
+            return "a run of the job began"
         case Cause.DRAIN:
             return f"node {node or 'of the previous task'} is drained"
         case Cause.NODE_LOST:

@@ -18,14 +18,14 @@ from swarm_agent.model.service.ends import (
     RunResult,
 )
 from swarm_agent.model.service.extensions import CRON, schedule
-from swarm_agent.model.service.runs import is_run
+from swarm_agent.model.service.runs import is_run, stack_in
 from swarm_agent.model.times import rfc3339, seconds_between
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from .control import levels
 from .control.lookup import find
-from .ends.records import find_open_run, name_host, read_own_records
+from .ends.records import find_open_run, name_host, read_own_records, read_records
 from .ends.words import advise, describe_end
 from .orchestrator.defaults import restart_policy
 from .orchestrator.tasks import age_order, iteration_of
@@ -57,6 +57,8 @@ def list_runs(view: Reader, job: Service, now: int) -> JobRuns:
     if (number := find_open_run(view, job)) is not None:
         crashes = [it for it in records if it.run == number and it.facts.cause in CRASHES]
         runs.append(_describe_open_run(view, job, crashes, now))
+    namesakes = read_records(view, job.spec.name, stack_in(job.spec.labels))
+    former = [_describe_run(it) for it in namesakes if it.subject is EndSubject.RUN and it.service_id != job.id]
     cron, policy = schedule(job.spec.labels), restart_policy(job.spec.task_template)
     following = cron.next_after(now) if cron is not None else None
     return JobRuns(
@@ -65,6 +67,7 @@ def list_runs(view: Reader, job: Service, now: int) -> JobRuns:
         next_at=rfc3339(following) if following is not None else "",
         retries_forever=policy.condition != "none" and not policy.max_attempts,
         runs=sorted(runs, key=lambda it: it.started_at),
+        former_runs=former,
     )
 
 

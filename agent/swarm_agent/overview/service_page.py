@@ -44,7 +44,7 @@ def service_page(
         why=why,
         data_warnings=[warning.text for warning in warnings_of(view, service)],
         timeline=[TimelineRow(**asdict(entry)) for entry in reversed(timeline)],
-        runs=[RunRow(**asdict(run)) for run in reversed(job.runs)],
+        runs=[RunRow(**asdict(run)) for run in reversed(job.former_runs + job.runs)],
         next_run=job.next_at,
     )
 

@@ -112,7 +112,7 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     restarted = _after_crashes(service, tasks) if failed is not None and not mode.is_job else []
     steady = max(map(_steady_from, restarted), default=0)
     text, reason = _problem(view, service, live, failed, wanted - running, flapping=steady > now)
-    text, reason = find_job_problem(view, service) or (text, reason)
+    text, reason = find_job_problem(view, service, live) or (text, reason)
     if not text and failed is not None and (until := _warns_of_memory_until(service, failed)) > now:
         text, reason, steady = "a task ran out of memory", describe_failure(failed), until
     if not text and (until := _repeats_until(service, tasks)) > now:

@@ -7,6 +7,7 @@ from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_cli.verbs import add_group
 from swarm_client.api.answers import Json
+from swarm_client.api.errors import ApiError, ClientError, NoAnswer
 from swarm_client.api.polling import FOREVER
 from swarm_client.resources import jobs
 from swarm_client.resources.ends import LAST_LINES
@@ -39,8 +40,15 @@ def list_runs(session: Session, output: Output, services: list[str], is_all: boo
     """
     stack = Stack(session)
     jobs.require_level(stack.client)
-    chosen = [it for it in stack.services(services) if services or jobs.is_job(it)]
+    try:
+        chosen = [it for it in stack.services(services) if services or jobs.is_job(it)]
+    except (ApiError, NoAnswer):
+        raise
+    except ClientError as error:
+        raise ClientError(error.reason, remedy="`swarm explain JOB` has the runs of a removed job") from None
     found = [{"Service": stack.short(it), **jobs.read_runs(stack.client, it["ID"])} for it in chosen]
+    for job in found:
+        job["Runs"] = job.pop("FormerRuns") + job["Runs"]
     if form == "json":
         output.json(found)
         return
@@ -88,4 +96,6 @@ def run_job(session: Session, output: Output, service: str, detach: bool, replac
         output.aside(f"For all lines, run `swarm logs --task {run['TaskID'][:12]}`")
     output.warn(found.notices)
     jobs.require_success(service, run)
+    if run["Remedy"]:
+        output.warn([f"run {number} {run['Text']}; {run['Remedy']}"])
     output.line(f"Run {number} succeeded after {age_text(run['Seconds'])}")

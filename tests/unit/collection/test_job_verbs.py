@@ -55,7 +55,7 @@ def keyed(ci):  # noqa: F811
     return ci
 
 
-async def end_task(cli, name, code, cause="exit"):
+async def end_task(cli, name, code, cause="exit", **seen):
     """Let the service's next task end, as its host would report it."""
     store = cli.door.store
 
@@ -64,6 +64,8 @@ async def end_task(cli, name, code, cause="exit"):
 
     await until(lambda: find_tasks(store.view()), 30)
     status = TaskStatus(times.now(), TaskState.COMPLETE, container_status=ContainerStatus(exit_code=code))
+    if seen:
+        status = replace(status, end=ObservedEnd(**seen))
     if code:
         status = replace(status, state=TaskState.FAILED, err=f"task: non-zero exit ({code})", end=ObservedEnd(cause))
     task = await store.update(lambda tx: tx.update(replace(find_tasks(tx)[0], node_id=NODE_ID, status=status)))
@@ -152,3 +154,18 @@ async def test_a_zone_must_exist_and_needs_the_level(shop):  # noqa: F811
     labels = {"swarm.backup.repository": "cluster", "swarm.backup.password": "key", "swarm.backup.schedule": SCHEDULE}
     with pytest.raises(FailedPrecondition, match="time zone"):
         plan_in(shop.door.store.view(), labels)
+
+
+async def test_a_job_that_comes_back_has_its_earlier_runs(cli):
+    await asyncio.gather(cli("job run report"), end_task(cli, "shop_report", 0))
+    await cli("down report")
+    assert "swarm explain" in await cli("job ls report", code=1)
+    await cli("deploy")
+    await asyncio.gather(cli("job run report", code=1), end_task(cli, "shop_report", 3))
+    [job] = json.loads(await cli("job ls --json"))
+    assert [run["Result"] for run in job["Runs"]] == ["succeeded", "failed"]
+
+
+async def test_a_run_that_lost_a_process_succeeds_with_a_warning(cli):
+    said, _ = await asyncio.gather(cli("job run report"), end_task(cli, "shop_report", 0, lost_process=True))
+    assert "warning: run 1" in said and "lack of memory" in said

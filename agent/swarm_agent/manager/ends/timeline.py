@@ -23,7 +23,7 @@ def build_timeline(view: Reader, name: str, stack: str, now: int) -> list[Timeli
             entries.append(describe_record(record))
     for deployment in view.find(Deployment, stack=stack):
         if deployment.created_at >= rfc3339(now - KEPT_FOR) and deployment.result is not DeploymentResult.FOUND:
-            entries.append(_describe_deployment(deployment))
+            entries.append(_describe_deployment(deployment, name))
     return sorted(entries, key=lambda it: it.time)
 
 
@@ -59,14 +59,16 @@ def name_subject(record: EndRecord) -> str:
     return f"{record.service}.{record.slot}" if record.slot else record.service
 
 
-def _describe_deployment(deployment: Deployment) -> TimelineEntry:
+def _describe_deployment(deployment: Deployment, service: str) -> TimelineEntry:
     rollback = f" (rollback to {deployment.restores})" if deployment.restores else ""
-    commit = f" of commit {deployment.commit}" if deployment.commit else ""
+    has_commit = deployment.commit[:1].isalnum()  # outside git, it can be just "(only web)"
+    commit = f"{' of commit' if has_commit else ''} {deployment.commit}".rstrip()
+    evidence = f"; {deployment.evidence[service]}" if service in deployment.evidence else ""
     user = f" by {deployment.user}" if deployment.user else ""
     return TimelineEntry(
         time=deployment.created_at,
         first_time=deployment.created_at,
         kind="deployment",
-        text=f"deployment {deployment.number}{rollback}{commit}{user}: {deployment.result}",
+        text=f"deployment {deployment.number}{rollback}{commit}{user}: {deployment.result}{evidence}",
         failed=deployment.result is DeploymentResult.FAILED,
     )

@@ -83,7 +83,7 @@ def advise(facts: EndFacts, *, is_job: bool) -> str:
     if is_job and facts.cause in _EVICTIONS:
         return "its work was cut short; raise stop_grace_period so that it can finish after the stop signal"
     if is_job and facts.cause is EndCause.HOST_LOST:
-        return "deploy.restart_policy decides whether it starts again on another host"
+        return "if the host was only cut off, the run may have finished there; read its log before you repeat it"
     return _REMEDIES.get(facts.cause, "")
 
 

@@ -149,4 +149,5 @@ class JobRuns(Object, frozen=True):
     schedule: str = always(str)
     next_at: str = always(str)
     retries_forever: bool = always(bool)
+    former_runs: list[ListedRun] = always(list)  # of removed jobs with this name; their numbers are used again
     runs: list[ListedRun] = always(list)

@@ -25,6 +25,7 @@ def find_zone(name: str) -> datetime.tzinfo:
     names, wanted = _read_names(), name.lower()[:100]
     if wanted in names:
         return zoneinfo.ZoneInfo(names[wanted])
-    similar = [it for it in names if it.endswith(f"/{wanted}")] or difflib.get_close_matches(wanted, names, 1, 0.8)
+    places = [it for it in names if "/" in it]  # EST is no help for CEST
+    similar = [it for it in places if it.endswith(f"/{wanted}")] or difflib.get_close_matches(wanted, places, 1, 0.8)
     advice = f"did you mean {names[similar[0]]}?" if similar else "write a name such as Europe/Berlin"
     raise ValueError(f"{name!r:.100} is not a time zone; {advice}")

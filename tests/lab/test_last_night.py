@@ -133,6 +133,7 @@ def test_one_command_finds_each_cause_with_its_lines(viewer):
     ):
         said = eventually(lambda service=service: viewer.type(f"swarm explain {service}"))
         assert said.count(cause) == said.count(f"| {line}") == 1 and "deployment 11" in said
+    assert "while its host or its engine was down" in viewer.type("swarm explain diary")
     [job] = json.loads(viewer.type("swarm job ls --json"))
     assert [run["Result"] for run in job["Runs"]] == ["failed", "succeeded"]
 

@@ -208,3 +208,13 @@ async def test_a_run_that_finds_no_host_is_a_problem(w):
     job = await w.create(name="job", mode=SINGLE, labels={"swarm.job.cron": "@yearly"}, template=template)
     await settle(w.store.update(lambda tx: start_run(tx, "job", replaces=False)))
     assert read_problem(w, job) == "its run cannot start"
+
+
+@simulate
+async def test_an_active_run_is_not_blamed_for_the_times_without_a_leader(w):
+    await settle(create_job(w, "good"))
+    await asyncio.sleep(15)
+    await w.depose()
+    await asyncio.sleep(180)
+    await settle(w.lead())
+    assert count_causes(w) == [("no-leader", 2), ("overlap", 1)]

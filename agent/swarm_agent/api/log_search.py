@@ -103,7 +103,10 @@ async def search_all_hosts(context: LocalContext) -> Stream:
     parameters = {**context.request.query, "purge": purge.token if purge else ""}
     answers = [HostAnswer(node, _ask_host(context.node, node, parameters)) for node in view.all(Node)]
     tasks = [] if query.requests else list(_list_tasks(view, query))
-    return Stream(merge_answers(answers, tasks, list(_note_purge(view, query))), JSON_LINES)
+    hosted, notices = [task for task in tasks if view.get(Node, task.node_id)], list(_note_purge(view, query))
+    if len(hosted) < len(tasks):
+        notices.append(LogNotice(NoticeKind.GAP, "some tasks ran on a host that was removed, with their logs"))
+    return Stream(merge_answers(answers, hosted, notices), JSON_LINES)
 
 
 def _list_tasks(view: Reader, query: LogQuery) -> Iterator[Task]:

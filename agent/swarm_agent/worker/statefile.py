@@ -17,6 +17,7 @@ from swarm_agent.model.objects import Task
 log = logging.getLogger(__name__)
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+INIT_STATUS = Path("/proc/1/stat")
 
 
 class SavedTasks(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,6 +26,7 @@ class SavedTasks(msgspec.Struct, frozen=True, kw_only=True):
     node_id: str
     boot: str
     tasks: list[Task]
+    init_start: str = ""  # releases before 0.8 save none
 
 
 def current_boot() -> str:
@@ -34,14 +36,27 @@ def current_boot() -> str:
         return ""
 
 
+def read_init_start() -> str:
+    """Return when process 1 started. A host that is itself a container keeps its boot id through a restart."""
+    try:
+        return INIT_STATUS.read_text().rpartition(")")[2].split()[19]  # the field starttime of proc(5)
+    except (OSError, IndexError):
+        return ""
+
+
 class StateFile:
     """The state file of one node's worker."""
 
     def __init__(self, path: Path, node_id: str) -> None:
         self.path = path
         self.boot = current_boot()
+        self._init_start = read_init_start()
         self._node_id = node_id
         self._writing: asyncio.Future[None] | None = None
+
+    def has_restarted_since(self, saved: SavedTasks) -> bool:
+        """Tell whether the host has restarted since it saved this state."""
+        return saved.boot != self.boot or saved.init_start not in ("", self._init_start)
 
     def load(self) -> SavedTasks | None:
         """Read the state that this node saved, or None if there is none (blocking)."""
@@ -66,5 +81,6 @@ class StateFile:
         self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         fresh = self.path.with_suffix(".new")
         with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            file.write(msgspec.json.encode(SavedTasks(node_id=self._node_id, boot=self.boot, tasks=tasks)))
+            saved = SavedTasks(node_id=self._node_id, boot=self.boot, tasks=tasks, init_start=self._init_start)
+            file.write(msgspec.json.encode(saved))
         fresh.replace(self.path)

@@ -129,7 +129,7 @@ class Worker:
         when the engine is unavailable or silent. In that case they are inspected as soon as it responds."""
         saved = await asyncio.to_thread(self._file.load)
         if saved is not None:
-            self._outage = saved.boot != self._file.boot
+            self._outage = self._file.has_restarted_since(saved)
             for task in saved.tasks:
                 self._add(task)
         spawn(self._loops, self._save_loop(), "worker state file")

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager import log_purges
-from swarm_agent.model.objects import NodeStatus
+from swarm_agent.model.objects import ContainerStatus, NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.stack.logs import KeptRequest
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError
@@ -101,3 +101,12 @@ async def test_an_older_cluster_says_what_it_cannot_search(shop, host, monkeypat
     monkeypatch.setattr("swarm_cli.project.logs.level_of", lambda _: 5)
     assert "only the tasks of" in await shop("logs --grep web")
     assert "needs release 0.8" in await shop("logs --requests", code=1)
+
+
+async def test_a_removed_host_is_a_gap_and_fails_nothing(shop, host):
+    web = shop.door.store.view().by_name(Service, "shop_web")
+    status = TaskStatus(container_status=ContainerStatus(container_id="c"))
+    task = Task(id="old", service_id=web.id, spec=web.spec.task_template, node_id="removed", status=status)
+    await shop.door.store.update(lambda tx: tx.create(task))
+    assert "a host that was removed" in await shop("logs --grep web")
+    await shop("logs --purge --yes")

@@ -149,9 +149,10 @@ def _follow_schedule(plan: ServicePlan) -> bool:
     if due is not None:
         at, starts = due
         plan.change_service(scheduled_to=rfc3339(at))
-        missed = list(itertools.islice(cron.iterate_between(followed_to, at - 1 if starts else at), MAX_MISSES))
         is_overlap = busy and not starts and plan.now - at <= ON_TIME
-        record_misses(plan, missed, EndCause.OVERLAP if is_overlap else EndCause.NO_LEADER)
+        unseen = cron.iterate_between(followed_to, at - 1 if starts or is_overlap else at)
+        record_misses(plan, list(itertools.islice(unseen, MAX_MISSES)), EndCause.NO_LEADER)
+        record_misses(plan, [at] if is_overlap else [], EndCause.OVERLAP)
         if starts and plan.mode.is_per_node and not plan.eligible_nodes():
             record_misses(plan, [at], EndCause.NO_HOST)
         if starts:

@@ -14,6 +14,7 @@ import msgspec
 
 from swarm_agent.model.stack.logs import MOST_PURGES, KeptRequest, LogNotice, NoticeKind
 from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.pki.files import sync_folder, write_private
 
 from . import layout
 from .inotify import FileWatches
@@ -104,18 +105,11 @@ class LogKeeper:
             _try_each(self._links.erase, layout.list_live_logs(service))
         finally:
             self.segments.expire(service, sys.maxsize)
-        _sync_folder(service if service.exists() else self.root)
+        sync_folder(service if service.exists() else self.root)
 
     def _save_purges(self) -> None:
         self._purged = dict(list(self._purged.items())[-4 * MOST_PURGES :])
-        temporary = self._purges_file.with_suffix(".new")
-        temporary.parent.mkdir(mode=0o700, exist_ok=True)
-        with temporary.open("wb") as file:
-            file.write(msgspec.json.encode(self._purged))
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(self._purges_file)
-        _sync_folder(temporary.parent)
+        write_private(self._purges_file, msgspec.json.encode(self._purged))
         self._has_unsaved_purges = False
 
     def list_sources(self, stack: str) -> LogNotice:
@@ -133,14 +127,6 @@ class LogKeeper:
 
 def _list_paths(folder: Path) -> list[Path]:
     return [folder / name for name in layout.list_names(folder)]
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _try_each(action: Callable[[T], None], subjects: Iterable[T]) -> None:

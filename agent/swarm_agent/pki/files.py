@@ -33,10 +33,10 @@ def write_private(path: Path, content: bytes) -> None:
         file.flush()
         os.fsync(file.fileno())
     os.replace(temporary, path)
-    _sync_folder(path.parent)
+    sync_folder(path.parent)
 
 
-def _sync_folder(path: Path) -> None:
+def sync_folder(path: Path) -> None:
     """Make renames in a folder durable."""
     folder = os.open(path, os.O_RDONLY)
     try:
@@ -80,13 +80,13 @@ class NodeCertificate:
         write_private(folder / "node.key.next", locking.wrap(self.key.encode(), lock))
         write_private(folder / "node.crt", self.cert.encode())
         os.replace(folder / "node.key.next", folder / "node.key")
-        _sync_folder(folder)
+        sync_folder(folder)
 
     def save_key(self, folder: Path, *locks: bytes | None) -> None:
         """Write the key file alone. Each of the locks opens it."""
         write_private(folder / "node.key", locking.wrap_for(self.key.encode(), locks))
         (folder / "node.key.next").unlink(missing_ok=True)  # an interrupted `save` left it with an earlier lock
-        _sync_folder(folder)
+        sync_folder(folder)
 
     @classmethod
     def load(cls, folder: Path, lock: bytes | None = None) -> NodeCertificate | None:

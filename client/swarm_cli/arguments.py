@@ -36,6 +36,19 @@ _TARGETS = {
     "snapshot", "source", "sources", "target", "term", "to",
 }  # fmt: skip
 """The arguments that choose what a command acts on."""
+_HARMS_OTHER_PROJECTS: dict[str, Callable[[argparse.Namespace], object]] = {
+    **dict.fromkeys(
+        ("notify set", "notify off", "offsite set", "offsite off", "state set", "state off", "volume recover"),
+        lambda _options: True,
+    ),
+    "disk prune": lambda options: not (options.volume or options.ids or options.dry_run),
+    "docker": lambda options: not {"compose", "prune"}.isdisjoint(options.words[:2]),
+    "encryption": lambda options: options.setting == "off",
+    "route set": lambda options: options.changes,
+    "state backup": lambda options: options.expire_now,
+}
+"""The verbs that would seem limited to one stack after `-p NAME`, but delete the data or replace the protection of
+other stacks too. Each function says whether the verb does so with these arguments."""
 
 
 def add_shared(parser: argparse.ArgumentParser, table: Table) -> None:
@@ -47,19 +60,45 @@ def add_shared(parser: argparse.ArgumentParser, table: Table) -> None:
             group.add_argument(*free, dest=f"{name} {parser.prog}", action="append", metavar=value, help=meaning)
 
 
-def merge_shared(options: argparse.Namespace) -> None:
-    """Give each shared option one attribute. Raises ValueError."""
-    values = vars(options)
+def merge_shared(options: argparse.Namespace) -> str:
+    """Give each shared option one attribute. Return a note about the project's options that the verb ignores, or "".
+
+    Raises ValueError.
+    """
+    values, ignored = vars(options), []
+    verb = _find_innermost_verb(options, "cluster")
+    uses_project = verb == _find_innermost_verb(options, "project_name")
+    if verb == "rebalance" and not values.get("service"):
+        uses_project = False
     for name, (flags, *_rest) in (CLUSTER | PROJECT).items():
         keys = sorted(key for key in values if key.startswith(f"{name} "))
         given = [value for key in keys for value in values.pop(key) or ()]
-        if given and name in PROJECT and len(keys) == 1:
-            raise ValueError(f"this command is not about a project, so it takes no {flags.split()[-1]}")
+        if given and name in PROJECT and not uses_project:
+            ignored.append(flags.split()[-1])
         values[name] = values.get(name) or (given if name in _LISTS else given[-1] if given else None)
     if sum(bool(values[name]) for name in CLUSTER) > 1:
         raise ValueError("choose only one of --cluster, --host and --context")
     if not any(values[name] for name in CLUSTER) and os.environ.get("SWARM_CLUSTER") == "":
         raise ValueError("SWARM_CLUSTER is empty; name a cluster in it, or unset it")
+    return _review_ignored_flags(options, verb, ", ".join(ignored)) if ignored else ""
+
+
+def _find_innermost_verb(options: argparse.Namespace, name: str) -> str:
+    """Return the innermost typed verb that has this shared option, such as "volume ls"; "" if no verb has it."""
+    prefix = f"{name} swarm "
+    return max((key.removeprefix(prefix) for key in vars(options) if key.startswith(prefix)), key=len, default="")
+
+
+def _review_ignored_flags(options: argparse.Namespace, verb: str, flags: str) -> str:
+    """Return the note that the verb ignores these flags. Raises ValueError if that could harm other projects."""
+    if verb in _HARMS_OTHER_PROJECTS and _HARMS_OTHER_PROJECTS[verb](options):
+        raise ValueError(
+            f"`swarm {verb}` cannot be limited to one project and could affect others, so nothing was changed. "
+            f"If you intend that, run it without {flags}."
+        )
+    if verb == "completion":  # it runs whenever a shell starts
+        return ""
+    return f"Ignoring {flags}: this command is not limited to one project."
 
 
 class _Omitted(str):

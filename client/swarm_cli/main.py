@@ -88,14 +88,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if unknown:
         options.refuse(f"unrecognized arguments: {' '.join(unknown)}")
     try:
-        merge_shared(options)
+        note = merge_shared(options)
     except ValueError as error:
         top.error(str(error))
     # A closed terminal and a cancelled CI job clean up as Ctrl-C does.
     if arguments is None:
         for number in (it for it in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(it) is signal.SIG_DFL):
             signal.signal(number, _interrupt)
-    return _run(options, Output(sys.stdout, sys.stderr))
+    output = Output(sys.stdout, sys.stderr)
+    if note:
+        output.aside(note)
+    return _run(options, output)
 
 
 def _cause(error: ClientError) -> str:

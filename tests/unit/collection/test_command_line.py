@@ -59,9 +59,8 @@ def test_options_stand_before_or_after_the_verb_and_none_is_dropped():
     assert parsed("-H x volume ls").host == parsed("volume ls -H x").host == "x"
     assert parsed("exec -u 1 db psql -c x -- -f y").command == ["psql", "-c", "x", "--", "-f", "y"]
     assert parsed("exec db -- ls -l").command == ["ls", "-l"]
-    for line, words in {"-H x ps --cluster y": "only one", "-p shop volume ls": "not about a project"}.items():
-        with pytest.raises(ValueError, match=words):
-            parsed(line)
+    with pytest.raises(ValueError, match="--cluster, --host and --context"):
+        parsed("-H x ps --cluster y")
 
 
 def test_docker_settings_come_before_the_remembered_cluster_unless_they_mean_a_local_engine(tmp_path, monkeypatch):
@@ -112,11 +111,12 @@ def test_the_printed_project_reads_as_itself(name, tmp_path, capsys):
 
 def test_bash_completes_verbs_and_services(tmp_path):
     (tmp_path / "compose.yaml").write_text("services: {web: {image: '${NEEDED:?}'}, db: {image: d}}")
+    (tmp_path / "b.yml").write_text("services: {other: {image: o}}")
     script = f"""swarm() {{ {sys.executable} -m swarm_cli "$@"; }}; eval "$(swarm completion bash)"
-        for COMP_LINE in 'swarm volume im' 'swarm logs w'; do
+        for COMP_LINE in 'swarm volume im' 'swarm logs w' 'swarm -f b.yml rebalance o'; do
             COMP_POINT=${{#COMP_LINE}}; _python_argcomplete swarm; echo ${{COMPREPLY[*]}}; done"""
     done = subprocess.run(["bash", "-c", script], env=environment(), capture_output=True, text=True)
-    assert done.stdout.split() == ["import", "web"], done.stderr
+    assert done.stdout.split() == ["import", "web", "other"], done.stderr
 
 
 def test_it_imports_nothing_that_only_linux_has():

@@ -18,14 +18,14 @@ Table: TypeAlias = dict[str, tuple[str, str, str]]
 
 CLUSTER: Table = {
     "cluster": ("--cluster", "NAME", "a cluster that `swarm init` has remembered"),
-    "host": ("-H --host", "URL", "a manager, such as ssh://root@192.0.2.11, or several with commas"),
+    "host": ("-H --host", "URL", "a manager, such as ssh://root@192.0.2.11, or a comma-separated list"),
     "context": ("-c --context", "NAME", "a Docker context"),
 }
 PROJECT: Table = {
     "files": ("-f --file", "FILE", "compose file; repeat it for overrides"),
     "project_name": ("-p --project-name", "NAME", "name of the stack"),
-    "project_directory": ("--project-directory", "PATH", "where relative paths start"),
-    "env_files": ("--env-file", "FILE", "variables, instead of .env"),
+    "project_directory": ("--project-directory", "PATH", "base folder for relative paths"),
+    "env_files": ("--env-file", "FILE", "read variables from this file instead of .env"),
     "profiles": ("--profile", "NAME", "profile to activate"),
 }
 FLAGS = {flag for flags, *_rest in (CLUSTER | PROJECT).values() for flag in flags.split()}
@@ -119,7 +119,9 @@ def _not_empty(convert: Callable[[str], Any]) -> Callable[[str], Any]:
         if isinstance(text, _Omitted):
             return text  # only the very same object counts as not given, beside an option that excludes it
         if not text.strip():
-            raise argparse.ArgumentTypeError("the value is empty; check the variable that should give it")
+            raise argparse.ArgumentTypeError(
+                "the value is empty; if it comes from a shell variable, check that the variable is set"
+            )
         return convert(text)
 
     return checked
@@ -133,22 +135,34 @@ def positive(text: str) -> int:
 
 
 def add_drop_writes(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--drop-writes", action="store_true", help="drop what tasks have written to their content")
+    parser.add_argument(
+        "--drop-writes",
+        action="store_true",
+        help="discard what tasks have written to their own copies of mounted project folders",
+    )
 
 
 def add_timeout(parser: argparse.ArgumentParser) -> None:
     """For a verb that waits for services."""
     parser.add_argument(
-        "--timeout", type=positive, default=300, metavar="SECONDS", help="wait this long (default: 300)"
+        "--timeout",
+        type=positive,
+        default=300,
+        metavar="SECONDS",
+        help="maximum time to wait for the services (default: 300)",
     )
 
 
 def add_services(parser: argparse.ArgumentParser) -> None:
     """For a verb about some or all services."""
-    parser.add_argument("services", metavar="SERVICE", nargs="*", help="names in the compose file (default: all)")
+    parser.add_argument(
+        "services", metavar="SERVICE", nargs="*", help="service names in the compose file (default: all)"
+    )
 
 
 def add_format(parser: argparse.ArgumentParser, default: str = "table") -> None:
     """Give a list the parameter `form`."""
-    parser.add_argument("--format", dest="form", choices=(default, "json"), default=default, help=f"default: {default}")
+    parser.add_argument(
+        "--format", dest="form", choices=(default, "json"), default=default, help=f"output format (default: {default})"
+    )
     parser.add_argument("--json", dest="form", action="store_const", const="json", help="print JSON")

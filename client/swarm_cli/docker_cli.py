@@ -34,8 +34,8 @@ def docker(session: Session, words: list[str]) -> int:
         raise ClientError("name a command of the docker CLI first", remedy="try `swarm docker service ls`")
     if words[:2] in _OF_ONE_HOST and len(session.manager.target.endpoints) > 1:
         raise ClientError(
-            f"`docker {' '.join(words[:2])}` is about one host, and any manager might get it",
-            remedy="run it on that host, with --context swarm",
+            f"`docker {' '.join(words[:2])}` acts on one host, but could be sent to any of the managers",
+            remedy="run the command on the host that you mean, with --context swarm",
         )
     session.output.aside(f"On {session.manager}")
     return run_docker(session.manager, words)

@@ -111,7 +111,7 @@ def _remind(options: argparse.Namespace, output: Output) -> None:
     """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
     chosen = {"--cluster": options.cluster, "-p": options.project_name}
     if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):
-        output.aside(f"       A command that is named here may need {given} too.")
+        output.aside(f"       The commands in this message may need {given} too.")
 
 
 def _run(options: argparse.Namespace, output: Output) -> int:

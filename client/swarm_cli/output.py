@@ -95,7 +95,9 @@ class Output:
         if given:
             return
         if not sys.stdin.isatty():
-            raise ClientError("nothing was changed", remedy="consent with --yes")
+            raise ClientError(
+                "nothing was changed", remedy="there is no terminal to ask for confirmation; confirm with --yes"
+            )
         print(f"{question} [y/N] ", end="", file=self._errors, flush=True)
         if sys.stdin.readline().strip().lower() not in ("y", "yes"):
             raise ClientError("nothing was changed")

@@ -14,7 +14,7 @@ from swarm_client.api.errors import ClientError
 
 def add_yes(parser: argparse.ArgumentParser) -> None:
     """Give a verb the parameter `yes`."""
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask on a terminal")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation on a terminal")
 
 
 def is_attended() -> bool:

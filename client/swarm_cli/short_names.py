@@ -98,7 +98,7 @@ def _volume(session: Session, verb: str, name: str) -> str:
         if not sys.stdin.isatty():
             raise ClientError(f"without a terminal, `swarm {verb}` needs the full name", remedy=f"write {full}")
         asks_later = verb == "volume rm" and is_attended() and not session.options.yes
-        session.output.confirm(f"Go on with volume {full}?", given=asks_later)
+        session.output.confirm(f"Continue with volume {full}?", given=asks_later)
     return full
 
 

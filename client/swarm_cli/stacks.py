@@ -15,13 +15,13 @@ from .output import Output
 
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "ls", ls, "list the cluster's stacks")
-    parser.add_argument("-a", "--all", action="store_true", help="the default")
+    parser.add_argument("-a", "--all", action="store_true", help="already the default; accepted for compatibility")
     parser.add_argument("-q", "--quiet", action="store_true", help="print only the names")
     add_format(parser)
 
 
 def ls(client: Client, output: Output, quiet: bool, form: str) -> None:
-    """List the stacks that have services, with their running and their wanted tasks. `swarm ps -p NAME` shows one."""
+    """List the stacks that have services, with their running and desired tasks. `swarm ps -p NAME` shows one stack."""
     stacks: dict[str, list[Json]] = {}
     services = client.get("/services", status=True)
     running = running_counts(services, client.get("/nodes"), lambda filters: client.get("/tasks", filters=filters))

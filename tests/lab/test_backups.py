@@ -201,7 +201,7 @@ def test_a_restore_from_a_folder_replaces_the_data_and_sets_the_former_aside(lab
     ctl(first, "backup bkfiles")
     inside(host2, "bkfiles", "echo two > /data/file; touch /data/later")
 
-    assert "consent with --yes" in refused(first, "restore bkfiles")
+    assert "with --yes" in refused(first, "restore bkfiles")
     assert inside(host2, "bkfiles", "cat /data/file") == "two"
     ctl(first, "restore bkfiles --yes")
     eventually(lambda: inside(host2, "bkfiles", "cat /data/file") == "one")

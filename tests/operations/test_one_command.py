@@ -262,7 +262,7 @@ def test_the_verbs_work_while_the_first_manager_is_dead(laptop: Laptop, lab: Lab
     assert "Cluster default" in laptop.run("swarm host drain third").out
     assert tasks(laptop, "Host")["db.1"] == "host2" and laptop.run("swarm exec db cat /data/rows").lines == ROWS
     laptop.run("swarm host activate host3")
-    assert "going on without it" in laptop.run("swarm host add --manager third").err  # as after an interruption
+    assert "continuing without it" in laptop.run("swarm host add --manager third").err  # as after an interruption
     assert "a quorum needs 2" in laptop.run("swarm host rm host2", code=1).err
     laptop.run("swarm host rm host1")
     assert hosts(laptop, "availability") == {"host2": "active", "host3": "active"}

@@ -32,4 +32,4 @@ def test_a_server_of_this_machine_is_not_taken_for_the_task(listen, tmp_path, ca
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         code = main(["-H", f"unix://{tmp_path}/none", "-p", "shop", "forward", "--address", listen, "db", str(port)])
-    assert code == 1 and f"another program has it; write :{port} for a free one" in capsys.readouterr().err
+    assert code == 1 and f"write :{port} " in capsys.readouterr().err

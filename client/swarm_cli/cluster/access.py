@@ -32,23 +32,34 @@ FindAddresses = Callable[[], dict[str, tuple[str, int]]]
 def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "access", "give ssh keys a role for some stacks")
     parser = add_verb(actions, "add", add_key, "add a key, or change one")
-    parser.add_argument("name", metavar="NAME", help="appears in the history and in the audit log")
+    parser.add_argument(
+        "name", metavar="NAME", help="the key's name, which appears in the history and in the audit log"
+    )
     parser.add_argument("--key", required=True, metavar="FILE", help="the public key; - reads the standard input")
     parser.add_argument("--role", required=True, choices=("view", "deploy"))
     parser.add_argument(
-        "--stack", dest="stacks", required=True, action="append", metavar="NAME", help="repeat it for several stacks"
+        "--stack",
+        dest="stacks",
+        required=True,
+        action="append",
+        metavar="NAME",
+        help="a stack that the key may access; may be repeated",
     )
     parser.add_argument("--allow", action="append", metavar="KIND=VALUE", help="one privilege beyond the role")
     parser.add_argument("--expires", metavar="WHEN", help="12h, 90d, a date or a time (default: never)")
-    parser.add_argument("--replace", action="store_true", help="replace the key and the whole grant of this name")
+    parser.add_argument(
+        "--replace", action="store_true", help="if this name exists, replace its key and all its permissions"
+    )
     parser.set_defaults(find_addresses=dict)
-    parser = add_verb(actions, "grant", extend_key, "give a key more privileges or more time")
+    parser = add_verb(actions, "grant", extend_key, "give a key more privileges or a new expiry date")
     parser.add_argument("name", metavar="NAME")
     parser.add_argument("--allow", action="append", metavar="KIND=VALUE", help="a privilege to add; repeat it for more")
     parser.add_argument("--expires", metavar="WHEN", help="12h, 90d, a date, a time or never (default: unchanged)")
-    parser.add_argument("--dry-run", action="store_true", help="say what it would expose, and change nothing")
+    parser.add_argument(
+        "--dry-run", action="store_true", help="show what the privileges would expose, and change nothing"
+    )
     add_json(add_verb(actions, "ls", list_keys, "list the keys"))
-    parser = add_verb(actions, "rm", remove_key, "remove a key, and end its connections")
+    parser = add_verb(actions, "rm", remove_key, "remove a key, and close its connections")
     parser.add_argument("name", metavar="NAME")
     add_yes(parser)
     parser = add_verb(actions, "hosts", show_hosts, "check the managers, and print their addresses and host keys")
@@ -84,14 +95,17 @@ def add_key(
         replaces=replace,
     )
     _show_change(console, answer)
-    console.print(f"The role limits the user {USER}. Where the key logs in as another user, it keeps those rights.\n")
+    console.print(
+        f"The role limits the user {USER}. If the key can also log in as another user, "
+        "it keeps that user's permissions.\n"
+    )
     _show_logins(client, console, console, as_json=False, find_addresses=find_addresses)
 
 
 def extend_key(
     client: Client, console: Console, name: str, allow: list[str] | None, expires: str | None, dry_run: bool
 ) -> None:
-    """Add privileges to a key and say what they expose, or change its expiry. All else about the key stays.
+    """Add privileges to a key and say what they expose, or change its expiry. Its other settings are unchanged.
 
     swarm access grant ci --allow network=proxy --allow port=25
     swarm access grant anna --expires 90d
@@ -158,15 +172,16 @@ def list_keys(client: Client, console: Console, as_json: bool) -> None:
 
 
 def remove_key(client: Client, console: Console, name: str, yes: bool) -> None:
-    ask_on_terminal(f"Remove access key {name} with its grant, and end its connections?", yes)
+    ask_on_terminal(f"Remove access key {name} with its permissions, and close its connections?", yes)
     access.remove_key(client, name)
     console.print(f"removed access key {name}")
 
 
 def show_hosts(client: Client, console: Console, as_json: bool, find_addresses: FindAddresses) -> None:
-    """Check that each manager lets access keys log in, and print the variables that lead a pipeline to them.
+    """Check that each manager lets access keys log in, and print the variables that a CI pipeline needs to connect.
 
-    Only the variables go to standard output. It fails if no manager lets keys in, or if none tells its host keys.
+    Only the variables go to standard output.
+    The command fails if no manager accepts access keys, or if no manager returns its ssh host key.
     """
     _show_logins(client, console, console_for(sys.stderr), as_json=as_json, find_addresses=find_addresses)
 
@@ -193,23 +208,28 @@ def _show_logins(
     else:
         prose.print("\n".join(verdicts))
     if all(login.problems for login in logins):
-        raise ClientError("no manager lets access keys log in", remedy="repair that, and run `swarm access hosts`")
+        raise ClientError(
+            "no manager lets access keys log in", remedy="fix the problems listed above, and run `swarm access hosts`"
+        )
     if all(login.problems or not login.host_keys for login in logins):
-        raise ClientError("no usable manager told its host keys; the access keys stay, so run `swarm access hosts`")
+        raise ClientError(
+            "the access keys are saved, but no manager that accepts them returned its ssh host key",
+            remedy="run `swarm access hosts` to try again",
+        )
     if not as_json:
         prose.print("\nSet these variables, and put the private key into SWARM_SSH_KEY.")
-        prose.print("If clients reach a manager at another address or port, change it in both.\n")
+        prose.print("If clients reach a manager at another address or port, change it in both variables.\n")
         console.print(f"SWARM_HOST='{hosts}'\nSWARM_KNOWN_HOSTS='{known}'")
 
 
 def _verdict(login: Login, *, is_reached: bool) -> list[str]:
     lines = login.findings
     if not login.host_keys:
-        lines.append("its host keys are unknown, so the variables leave it out")
+        lines.append("its ssh host keys are unknown, so the variables omit this manager")
     elif not lines:
         lines.append("it has the keys, and sshd's settings allow them")
     if login.host_keys and not is_reached:
-        lines.append(f"the variables have its address in the cluster, {login.address}, which may be private")
+        lines.append(f"the variables use its address in the cluster, {login.address}, which may be private")
     return [f"{login.hostname}: {line}" for line in lines]
 
 

@@ -31,7 +31,7 @@ def add_commands(actions: Commands) -> None:
     parser.add_argument("name", metavar="VOLUME")
     either = parser.add_mutually_exclusive_group()
     either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
-    either.add_argument("--cancel", action="store_true", help="end the volume's running backup or restore instead")
+    either.add_argument("--cancel", action="store_true", help="cancel the volume's running backup or restore instead")
     add_expiry_options(parser, either)
     parser = add_verb(actions, "backups", backups, "list the backups of a volume")
     add_json(parser)
@@ -39,24 +39,32 @@ def add_commands(actions: Commands) -> None:
     parser = add_verb(actions, "restore", restore, "restore a backup")
     parser.add_argument("name", metavar="VOLUME")
     parser.add_argument("snapshot", metavar="BACKUP", nargs="?", default="", help=backup_choice.HELP)
-    parser.add_argument("--to", metavar="NEW_VOLUME", default="", help="create this volume, and leave VOLUME alone")
-    parser.add_argument("--node", default="", help="the host that gets the data (default: the owner)")
-    parser.add_argument("--yes", action="store_true", help="replace the volume's data without asking")
-    parser.add_argument("--together", action="store_true", help="also restore the volumes that were saved with it")
     parser.add_argument(
-        "--allow-mix", action="store_true", help="restore only VOLUME, although others were saved with it"
+        "--to", metavar="NEW_VOLUME", default="", help="restore into this new volume, and leave VOLUME unchanged"
+    )
+    parser.add_argument("--node", default="", help="the host that gets the data (default: the volume's current host)")
+    parser.add_argument("--yes", action="store_true", help="replace the volume's data without asking")
+    parser.add_argument(
+        "--together", action="store_true", help="also restore the volumes that were backed up together with VOLUME"
+    )
+    parser.add_argument(
+        "--allow-mix",
+        action="store_true",
+        help="restore only VOLUME, even if other volumes were backed up together with it",
     )
     recover.add_commands(actions)
-    parser = add_verb(actions, "handover", handover, "wait until other hosts keep a drained host's backups")
+    parser = add_verb(actions, "handover", handover, "wait until a drained host's backups are copied to other hosts")
     parser.add_argument("node", metavar="NODE")
-    parser.add_argument("--wait", type=int, default=300, metavar="SECONDS", help="the limit (default: %(default)s)")
+    parser.add_argument(
+        "--wait", type=int, default=300, metavar="SECONDS", help="maximum time to wait (default: %(default)s)"
+    )
 
 
 def add_expiry_options(parser: argparse.ArgumentParser, either: argparse._MutuallyExclusiveGroup) -> None:
     """Add --expire-now to the options of a backup that exclude each other."""
-    purpose = "also delete the backups that only a grace period keeps"
+    purpose = "also delete all backups outside the retention rules, without waiting for their grace period"
     either.add_argument("--expire-now", action="store_true", help=purpose)
-    parser.add_argument("--yes", action="store_true", help="with --expire-now, delete them without asking")
+    parser.add_argument("--yes", action="store_true", help="with --expire-now, do not ask for confirmation")
 
 
 def backup(
@@ -64,8 +72,9 @@ def backup(
 ) -> None:
     """Back up a volume as its service's labels say, together with the other volumes of its task.
 
-    It displaces no scheduled backup. The output says how long it stays, and which backups have expired.
-    The backup goes on if you interrupt this command.
+    A manual backup does not count toward the retention of scheduled backups.
+    The output says how long the backup is kept, and which backups have expired.
+    The backup continues if you interrupt this command.
     """
     if cancel:
         client.delete(path_of(name, "backups"))
@@ -113,7 +122,9 @@ def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
     for copy in found.get("Copies", ()):
         console.print(f"  {place(copy)}")
     if job := found.get("Job"):
-        console.print(f"A {job['Action']} runs since {moment_text(job['StartedAt'])}. The list is from before it.")
+        console.print(
+            f"A {job['Action']} runs since {moment_text(job['StartedAt'])}. The list was read before that job started."
+        )
     if keep := found.get("Keep"):
         console.print("\n".join([f"Retention: {describe_keep(keep)}", *describe_former_keep(found)]))
     if next_at := found["Health"].get("NextAt"):
@@ -158,8 +169,8 @@ def restore(
 
     The task runs until the backup is downloaded and verified. Then it restarts, and its former data is set aside.
     The command returns when the task runs again.
-    If the volume is saved together with others, add --together or --allow-mix, or stop its service first.
-    The output of a backup command can only go to a new volume, as the file `dump`; `volume dump` prints it.
+    If the volume is backed up together with other volumes, add --together or --allow-mix, or stop its service first.
+    The output of a backup command can only be restored into a new volume, as the file `dump`; `volume dump` prints it.
     """
     request: Json = {"Snapshot": snapshot, "To": to, "Node": node, "Together": together, "AllowMix": allow_mix}
     jobs = Jobs(client, tell=console.print)
@@ -191,7 +202,10 @@ def restore(
 
 
 def handover(client: Client, console: Console, node: str, wait: int) -> None:
-    """Wait until a drained host has passed on its copies of the repository `cluster`. remove_node.yml runs this."""
+    """Wait until a drained host has copied its backups in the repository `cluster` to other hosts.
+
+    The playbook remove_node.yml runs this command.
+    """
     for _waited in poll(wait, 1):
         if not (left := client.get(join_path("/swarm-agent/v1/handover", node))):
             break

@@ -33,25 +33,35 @@ _MARKS = {"dir": "/", "symlink": "@", "fifo": "|"}  # as in `ls -F`
 def add_commands(actions: Commands) -> None:
     parser = add_verb(actions, "files", list_files, "list the files of a backup")
     parser.add_argument("name", metavar="VOLUME")
-    parser.add_argument("path", metavar="PATH", nargs="?", default="", help="in the volume (default: its top)")
+    parser.add_argument(
+        "path", metavar="PATH", nargs="?", default="", help="a path in the volume (default: the volume's root folder)"
+    )
     _add_backup(parser)
     parser.add_argument("-r", "--recursive", action="store_true", help="also list the content of folders")
     parser.add_argument("--json", dest="as_json", action="store_true", help="print one JSON object for each file")
     parser = add_verb(actions, "fetch", fetch_path, "get one file or folder from a backup")
     parser.add_argument("name", metavar="VOLUME")
-    parser.add_argument("path", metavar="PATH", help="in the volume; . is all of it")
+    parser.add_argument("path", metavar="PATH", help="a path in the volume; . means the whole volume")
     where = parser.add_mutually_exclusive_group(required=True)
-    where.add_argument("-o", "--output", dest="local", metavar="TARGET", help="a new name, a folder, or - to print it")
+    where.add_argument(
+        "-o",
+        "--output",
+        dest="local",
+        metavar="TARGET",
+        help="a new local path, an existing folder, or - for standard output",
+    )
     where.add_argument("--in-place", action="store_true", help="put missing files back into the live volume")
     _add_backup(parser)
     parser.add_argument("--tar", action="store_true", help="with --output: write a tar archive, which keeps owners")
     parser.add_argument("--replace", action="store_true", help="with --in-place: also replace files that differ")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser = add_verb(actions, "copy", copy_backup, "replace a volume's data with another volume's backup")
     parser.add_argument("--from", dest="source", metavar="SOURCE", required=True, help="the volume with the backup")
-    parser.add_argument("--replace", dest="target", metavar="TARGET", required=True, help="the volume that gets it")
+    parser.add_argument(
+        "--replace", dest="target", metavar="TARGET", required=True, help="the volume whose data is replaced"
+    )
     _add_backup(parser)
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def _add_backup(parser: argparse.ArgumentParser) -> None:
@@ -91,7 +101,7 @@ def fetch_path(
         swarm volume fetch shop_uploads invoices --backup "2 hours ago" --in-place
     """
     if not path or local == "":
-        raise ClientError("a path is empty", remedy="check the variable that should give it")
+        raise ClientError("a path is empty", remedy="if it comes from a shell variable, check that the variable is set")
     if tar if local is None else replace:
         raise ClientError("--tar needs --output, and --replace needs --in-place")
     path = backup_reads.read_path(path)
@@ -135,10 +145,10 @@ def _fetch_in_place(jobs: Jobs, name: str, path: str, term: str, *, replace: boo
 
 
 def copy_backup(client: Client, console: Console, source: str, target: str, snapshot: str, yes: bool) -> None:
-    """Replace the data of TARGET with a backup of SOURCE, as from production to staging. Give both full names.
+    """Replace the data of TARGET with a backup of SOURCE, for example from production to staging. Give both full names.
 
-    SOURCE and its tasks are left alone. The tasks of TARGET restart, and its present data is set aside.
-    A database keeps its passwords in its data, so the copy has those of SOURCE.
+    SOURCE and its tasks are not changed. The tasks of TARGET restart, and its present data is set aside.
+    A database keeps its passwords in its data, so the copy has the passwords of SOURCE.
 
         swarm volume copy --from shop_data --replace staging_data
     """
@@ -160,7 +170,9 @@ def copy_backup(client: Client, console: Console, source: str, target: str, snap
 def _ask_for_name(target: str) -> None:
     """Ask for the target without naming it. A user who has swapped the volumes types the one that they mean."""
     if not sys.stdin.isatty():
-        raise ClientError("nothing was changed", remedy="consent with --yes")
+        raise ClientError(
+            "nothing was changed", remedy="there is no terminal to ask for confirmation; confirm with --yes"
+        )
     with contextlib.suppress(EOFError):
         if input("Type the name of the volume whose data you want to replace: ").strip() == target:
             return

@@ -37,7 +37,8 @@ def add_commands(commands: Commands) -> None:
         nargs="?",
         const=WARNING,
         choices=(WARNING, ERROR),
-        help="exit with 1 if there is a problem (or only an error), or if that is unknown",
+        help="exit with 1 if there is a problem of at least this severity (default: warning), "
+        "or if the problems cannot be read",
     )
 
     parser = add_verb(commands, "explain", explain, "explain the state of a service, task or node")
@@ -50,7 +51,8 @@ def add_commands(commands: Commands) -> None:
         metavar="HOST",
         nargs="*",
         action="extend",
-        help="predict the loss of these hosts at once, of `all`, or of each",
+        help="predict the effects of losing these hosts together, or `all` hosts; without HOST, "
+        "of losing each host alone",
     )
     parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="kind of object to explain")
     parser.add_argument("--json", action="store_true", help="print the agent's response as JSON")
@@ -114,7 +116,7 @@ def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
         console.print(f"role: worker; managers: {managers}")
         if not swarm.get("Error") and not (client.optional(quorum.PATH) or {}).get("HasLeader", True):
-            console.print(f"it reaches no leader. {WAY_TO_QUORUM}")
+            console.print(f"this host cannot reach a leader. {WAY_TO_QUORUM}")
     else:
         console.print(f"\n{nodes_table(client)}\n\n{services_table(client)}\n")
         show_encryption(client, console)
@@ -176,9 +178,9 @@ def explain(client: Client, console: Console, term: str, kind: str, json: bool, 
     swarm explain web.2                 the newest task in this slot
     swarm explain web.2.k3jx…           one task (also by id or id prefix)
     swarm explain --kind node web       the node, if a service has the same name
-    swarm explain --lose host2          what its loss would cost, and the remedies; changes nothing
-    swarm explain --lose host1 host2    the same for both at one time
-    swarm explain --lose all            what would be left off the site
+    swarm explain --lose host2          the effects of losing this host, and how to prevent them; changes nothing
+    swarm explain --lose host1 host2    the same for losing both hosts at once
+    swarm explain --lose all            what the off-site backups could restore
     """
     if lose is not None:
         if kind:

@@ -20,7 +20,9 @@ def ask_consent(question: str, *, given: bool) -> None:
     if given:
         return
     if not sys.stdin.isatty():
-        raise ClientError("nothing was changed", remedy="consent with --yes")
+        raise ClientError(
+            "nothing was changed", remedy="there is no terminal to ask for confirmation; confirm with --yes"
+        )
     try:
         answer = input(f"{question} [y/N] ")
     except EOFError:

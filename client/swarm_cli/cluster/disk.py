@@ -32,9 +32,11 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("node", metavar="HOST", nargs="?", help="name or id (default: all hosts)")
     parser.add_argument("--volume", metavar="NAME", help="only the copies of the volume with this full name")
     parser.add_argument("--copy", dest="ids", metavar="ID", action="append", help="only this copy; may be repeated")
-    parser.add_argument("--last-copy", action="store_true", help="also a volume's last copy; needs --volume or --copy")
+    parser.add_argument(
+        "--last-copy", action="store_true", help="also delete a volume's last copy; needs --volume or --copy"
+    )
     parser.add_argument("--dry-run", action="store_true", help="only list the copies")
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser = add_verb(actions, "release", release_reserve, "free a host's disk reserve for its tasks")
     parser.add_argument("node", metavar="HOST", help="name or id")
 
@@ -78,9 +80,11 @@ def prune_copies(
     dry_run: bool,
     yes: bool,
 ) -> None:
-    """A move, a restore, an import or an adoption sets a volume's former data aside. This lists those copies, asks,
-    and deletes them. It never deletes a volume's current data or a backup.
-    Data that a restore, an import or an adoption has replaced needs --volume or --copy.
+    """List the set-aside copies of volumes, ask for confirmation, and delete them.
+
+    A set-aside copy is a volume's former data, which a move, a restore, an import or an adoption has kept.
+    The command never deletes a volume's current data or a backup.
+    To delete data that a restore, an import or an adoption has replaced, add --volume or --copy.
     A copy stays unless the volume's host confirms that it has the volume, or you give --last-copy."""
     plan = disks.plan_prune(client, node, volume, ids, last_copy=last_copy)
     found = {copy["ID"] for copy in plan.delete + plan.keep}
@@ -98,7 +102,7 @@ def prune_copies(
     if ids and plan.keep:
         raise ClientError(harmless(f"nothing was deleted, because copy {plan.keep[0]['ID']} must stay"))
     if plan.delete:
-        ask_consent(f"Delete {counted(len(plan.delete), 'copy', 'copies')}? There is no way back.", given=yes)
+        ask_consent(f"Delete {counted(len(plan.delete), 'copy', 'copies')}? This cannot be undone.", given=yes)
     elif found:
         console.print("Nothing was deleted.")
     for copy in plan.delete:
@@ -118,7 +122,7 @@ def _format_plan(plan: disks.PrunePlan) -> TextTable:
 
 def release_reserve(client: Client, console: Console, node: str) -> None:
     """Free three quarters of the reserve on a host's full disks, so that a database can start and delete its data.
-    Stop whatever fills the disk first. `exec`, `run` and `volume move` take what they need by themselves.
+    Stop whatever fills the disk first. `exec`, `run` and `volume move` use the reserve automatically.
     The agent restores the reserve when the disk has room again."""
     if not (freed := disks.release_reserve(client, node)):
         cause = f"{node} reports no full disk"

@@ -37,9 +37,9 @@ def add_commands(commands: Commands) -> None:
 def encryption(client: Client, console: Console, setting: str | None, timeout: int, as_json: bool) -> None:
     """Show or change the encryption of all traffic between hosts: overlay networks, published ports and routes.
 
-        swarm encryption          what each host does
-        swarm encryption on       needs 4790/udp between all hosts; tests that before the first packet goes there
-        swarm encryption off      needs 4789/udp between all hosts; turns it on again if they get no answer there
+        swarm encryption          show the encryption state of each host
+        swarm encryption on       needs 4790/udp between all hosts; tests the port before switching
+        swarm encryption off      needs 4789/udp between all hosts; turns encryption on again if the port is blocked
 
     A change restarts no task and keeps open connections.
     """
@@ -69,7 +69,7 @@ def encryption(client: Client, console: Console, setting: str | None, timeout: i
     if setting is not None and (obstacles := find_obstacles(report, setting)):
         raise ClientError(
             f"encryption is not {setting} for all hosts after {timeout} s: {obstacles}. "
-            "The cluster keeps the setting, and goes on when it can"
+            "The cluster keeps the setting, and applies it as soon as possible"
         )
 
 
@@ -94,7 +94,7 @@ def _show(console: Console, report: dict[str, Any]) -> None:
     if report["Blocked"]:
         console.print(f"  {report['Blocked']}")
     if report["Warning"]:
-        console.print(f"  {report['Warning']}; `swarm encryption on` ends that")
+        console.print(f"  {report['Warning']}; `swarm encryption on` encrypts the traffic")
 
 
 def summary(report: dict[str, Any]) -> str:

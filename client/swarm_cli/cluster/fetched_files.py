@@ -28,7 +28,7 @@ def choose_target(given: str, name: str, *, as_archive: bool) -> str:
     if not os.path.isdir(os.path.dirname(target) or "."):
         raise ClientError(f"the folder {os.path.dirname(target)} does not exist")
     if as_archive and local_archives.is_folder(target):
-        raise ClientError(f"{target} is not the name of an archive", remedy="let it end in .tar or .tar.gz")
+        raise ClientError(f"{target} is not the name of an archive", remedy="use a name that ends in .tar or .tar.gz")
     return target
 
 

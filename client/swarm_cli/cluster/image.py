@@ -39,7 +39,9 @@ def add_commands(commands: Commands) -> None:
     parser = add_verb(actions, "copies", copies, "show which hosts keep the images that no registry has")
     add_json(parser)
     parser.add_argument("--without", metavar="NODE", default="", help="fail if only this host has a service's image")
-    parser.add_argument("--wait", metavar="SECONDS", type=int, default=0, help="wait this long for copies under way")
+    parser.add_argument(
+        "--wait", metavar="SECONDS", type=int, default=0, help="maximum time to wait for copies in progress"
+    )
     parser = add_verb(actions, "push", push, "send an image to hosts")
     parser.add_argument("image", metavar="IMAGE", help="an image on a manager, or on the --from node")
     parser.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
@@ -62,10 +64,12 @@ def ls(client: Client, console: Console, image: str, as_json: bool) -> None:
 
 
 def copies(client: Client, console: Console, as_json: bool, without: str, wait: int) -> None:
-    """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare of
-    each, outside their engines."""
+    """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare
+    copy of each image outside Docker Engine, where a prune cannot delete it."""
     if (client.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
-        console.print("[]" if as_json else "The cluster keeps no spares until all its hosts are upgraded.")
+        console.print(
+            "[]" if as_json else "The cluster keeps no spare copies of images until all its hosts are upgraded."
+        )
         return
     found = image_copies.await_copies(client, wait, without=without)
     if as_json:

@@ -18,7 +18,7 @@ ALL = "all"
 def show_losses(client: Client, console: Console, hosts: list[str], as_json: bool) -> None:
     """Without hosts, show each that is up."""
     if hosts != [ALL] and ALL in hosts and not _named_all(client):
-        raise ClientError("`all` stands for every host, so name no other with it")
+        raise ClientError("`all` stands for every host, so it cannot be combined with host names")
     report = predict_loss(client, hosts, of_all=hosts == [ALL])
     if as_json:
         console.print_json(data=report)

@@ -217,7 +217,7 @@ def mesh(client: Client, console: Console, what: str, json: bool) -> None:
         swarm mesh --json         the same as JSON
 
     A "draining" task keeps its connections and gets no new ones: it is stopping, or not ready yet.
-    An "unreached" task is behind a broken path, and gets new connections only if no other task can.
+    An "unreached" task is on a host that this host cannot reach. It gets new connections only as a last resort.
     """
     report = client.get("/swarm-agent/v1/mesh")
     shown = [item for item in report["frontends"] if matches(item, what)]

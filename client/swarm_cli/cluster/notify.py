@@ -26,14 +26,16 @@ _OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
 
 def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "notify", "send problems by mail, to a chat or to a webhook")
-    parser = add_verb(actions, "set", set_addresses, "replace the addresses")
+    parser = add_verb(actions, "set", set_addresses, "set the notification addresses, replacing all current ones")
     parser.add_argument("file", metavar="FILE", help="one address on each line; - reads the standard input")
-    parser.add_argument("--after", metavar="DURATION", help="how long a problem must last (at first: 2m)")
-    parser.add_argument("--name", help="the cluster's name in each title (at first: swarm)")
+    parser.add_argument(
+        "--after", metavar="DURATION", help="how long a problem must last before it is reported (initially 2m)"
+    )
+    parser.add_argument("--name", help="the cluster's name in each title (initially swarm)")
     add_yes(parser)
     add_verb(actions, "test", send_test, "send a test to each address")
     add_json(add_verb(actions, "ls", list_receivers, "list the receivers"))
-    add_yes(add_verb(actions, "off", turn_off, "send no more notifications"))
+    add_yes(add_verb(actions, "off", turn_off, "turn notifications off"))
 
 
 def set_addresses(client: Client, console: Console, file: str, after: str | None, name: str | None, yes: bool) -> None:
@@ -62,9 +64,9 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
 
 
 def turn_off(client: Client, console: Console, yes: bool) -> None:
-    """Send no more messages and no heartbeat."""
+    """Turn off notifications and the heartbeat."""
     if _read_secret_name(client):
-        ask_on_terminal("Turn notifications off, and forget their addresses?", yes)
+        ask_on_terminal("Turn notifications off, and delete their addresses?", yes)
     _switch(client, {SECRET: ""})
     console.print("notifications are off")
 
@@ -86,7 +88,7 @@ def _switch(client: Client, labels: dict[str, str]) -> None:
 
 
 def send_test(client: Client, console: Console) -> None:
-    """Let the leader send a message to each receiver, and a heartbeat. Fails if one is not accepted."""
+    """Send a test message to each receiver, and a heartbeat, from the leader. The command fails if a delivery fails."""
     results = client.post(f"{PATH}/test", {})
     for one in results:
         console.print(f"{one['Name']}: {one['Error'] or 'sent'}")

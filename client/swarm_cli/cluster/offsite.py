@@ -3,7 +3,7 @@
     swarm offsite set s3:https://s3.example.com/backups --keys-file keys.env
     swarm offsite status
 
-With the repository's address, its keys and the state's password, you can get everything back."""
+With the repository's address, its keys and the password of the state backups, you can restore the cluster."""
 
 from __future__ import annotations
 
@@ -34,22 +34,28 @@ def add_commands(commands: Commands) -> None:
     group.description = __doc__
     group.set_defaults(as_json=False)
     actions = group.add_subparsers(metavar="COMMAND")
-    parser = add_verb(actions, "set", set_repository, "turn the copy on, or change its repository or keys")
+    parser = add_verb(actions, "set", set_repository, "turn the off-site copy on, or change its repository or keys")
     parser.add_argument("repository", metavar="REPOSITORY", help="s3:https://HOST/BUCKET or sftp://USER@HOST/PATH")
-    parser.add_argument("--keys-file", required=True, metavar="FILE", help="the keys for S3 or SFTP; - reads a pipe")
+    parser.add_argument(
+        "--keys-file",
+        required=True,
+        metavar="FILE",
+        help="file with the credentials for S3 or SFTP; - reads standard input",
+    )
     parser.add_argument(
         "--password-file",
         type=_file_name,
         metavar="FILE",
-        help="the state's password; if state backups are off and the file is missing, a new one is written to it "
+        help="file with the password of the state backups; if state backups are off and the file is missing, "
+        "a new password is written to it "
         "(default: ~/swarm-state-CLUSTER.key)",
     )
     add_yes(parser)
-    add_json(add_verb(actions, "status", status, "show what is off the site, and what is not"))
+    add_json(add_verb(actions, "status", status, "show which backups have an off-site copy"))
     parser = add_verb(actions, "sync", sync, "copy and check everything now")
-    parser.add_argument("--init", action="store_true", help="create repositories again that are gone")
+    parser.add_argument("--init", action="store_true", help="recreate missing repositories")
     add_yes(add_verb(actions, "resume", resume, "let a restored cluster write to the repository"))
-    add_yes(add_verb(actions, "off", off, "make no more copies"))
+    add_yes(add_verb(actions, "off", off, "turn the off-site copy off"))
 
 
 def _file_name(text: str) -> Path:
@@ -66,7 +72,7 @@ def set_repository(
     For S3, the keys file has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…. For SFTP, it has a private
     key and the server's lines from ssh-keyscan.
 
-    It also tests whether the keys can destroy the backups. Run it again after you change their rights."""
+    The command also tests whether the keys can destroy the backups. Run it again if their permissions change."""
     try:
         read_address(repository)
     except ValueError as error:
@@ -74,7 +80,7 @@ def set_repository(
     keys = _text_of(keys_file)
     before = offsite.read_status(client)
     if before.repository not in ("", repository):
-        ask_on_terminal(f"Stop copying to {before.repository}, and forget its keys?", yes)
+        ask_on_terminal(f"Stop copying to {before.repository}, and delete its keys from the cluster?", yes)
     if not before.password_secret:
         password_file = password_file or Path.home() / f"swarm-state-{client.get('/swarm')['ID'][:12]}.key"
         if not password_file.exists():
@@ -136,7 +142,9 @@ def _print_what_to_keep(console: Console, found: offsite.Status, password_file: 
 
 
 def status(client: Client, console: Console, as_json: bool) -> None:
-    """Show the newest off-site backup of the state and of each volume. It fails if the copy is off, late or failed."""
+    """Show the newest off-site backup of the state and of each volume.
+
+    The command fails if the off-site copy is turned off, is late or has failed."""
     found = offsite.read_status(client)
     if as_json:
         console.print(json.dumps(found.json, indent=2))
@@ -154,17 +162,19 @@ def sync(client: Client, console: Console, init: bool) -> None:
 
 
 def resume(client: Client, console: Console, yes: bool) -> None:
-    """Make this cluster the one that writes to the repository. The cluster that it was restored from must be gone."""
+    """Let this restored cluster write to the off-site repository. The original cluster must no longer run."""
     if repository := offsite.read_status(client).repository:
-        ask_on_terminal(f"This cluster will write and expire backups in {repository}. Is the original one gone?", yes)
+        ask_on_terminal(
+            f"This cluster will write and expire backups in {repository}. Is the original cluster gone?", yes
+        )
     offsite.start_sync(client, resume=True)
     _finish(client, console)
 
 
 def off(client: Client, console: Console, yes: bool) -> None:
-    """Make no more copies, and forget the keys. The repository keeps what it has, and state backups stay on."""
+    """Turn the off-site copy off, and delete the stored keys. Existing backups remain, and state backups stay on."""
     if repository := offsite.read_status(client).repository:
-        ask_on_terminal(f"Stop copying to {repository}, and forget its keys?", yes)
+        ask_on_terminal(f"Stop copying to {repository}, and delete its keys from the cluster?", yes)
         offsite.turn_off(client)
     console.print(f"The off-site copy is off.{f' {repository} keeps its backups.' if repository else ''}")
 
@@ -173,7 +183,7 @@ def _finish(client: Client, console: Console) -> None:
     found = offsite.await_results(client, tell=console.print)
     _show(console, found)
     if not found.paused:
-        console.print("The off-site copy is in step.")
+        console.print("The off-site copy is up to date.")
 
 
 def _show(console: Console, found: offsite.Status) -> None:
@@ -186,7 +196,7 @@ def _show(console: Console, found: offsite.Status) -> None:
             made = copy.last_time or (last.time if last else "")
             newest = f"{moment_text(made)} ({age(made)} old)" if made else "none"
             if last and last.time != made:
-                newest += f"; a restore takes that of {moment_text(last.time)}"
+                newest += f"; a restore uses the backup of {moment_text(last.time)}"
             table.add_row(copy.title, copy.state, newest)
     console.print(table)
     if found.append_only:
@@ -199,7 +209,7 @@ def _show(console: Console, found: offsite.Status) -> None:
             console.print(f"Not covered yet: {copy.title} has no backup; {advice}")
     if found.paused:
         console.print("The repository may have later backups than the restored state knows.")
-        console.print("The copy is paused after a restore. If the former cluster is gone for good, run:")
+        console.print("The copy is paused after a restore. If the former cluster is permanently gone, run:")
         console.print("  swarm offsite resume")
     if problems := [f"{it.title}: {it.problem}" for it in found.failing]:
-        raise ClientError("\n".join(["the off-site copy is not in step", *problems]))
+        raise ClientError("\n".join(["the off-site copy is not up to date", *problems]))

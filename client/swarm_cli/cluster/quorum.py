@@ -40,5 +40,6 @@ def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:
             own = " (this host)" if node["ID"] == report["NodeID"] else ""
             console.print(f"  {node['Hostname']} at {node['Addr']}{own}")
     raise ClientError(
-        f"The swarm does not have a leader. Running tasks go on. Start the other managers if you can. {WAY_TO_QUORUM}"
+        "The swarm does not have a leader. Running tasks keep running. Start the other managers if you can. "
+        f"{WAY_TO_QUORUM}"
     )

@@ -20,23 +20,27 @@ from .volume_text import await_tasks
 def add_commands(actions: Commands) -> None:
     parser = add_verb(actions, "recover", recover, "restore the volumes of a lost host elsewhere")
     parser.add_argument("lost", metavar="LOST_NODE", help="a node that is down or was removed, or has lost its data")
-    parser.add_argument("--node", default="", help="the new owner (default: one that suits each service)")
+    parser.add_argument(
+        "--node", default="", help="the host that gets the volumes (default: a suitable host for each service)"
+    )
     parser.add_argument("--empty", action="store_true", help="let volumes without a backup of files start empty")
     parser.add_argument(
-        "--allow-mix", action="store_true", help="give each volume its newest backup, even if they differ in time"
+        "--allow-mix",
+        action="store_true",
+        help="restore each volume's newest backup, even if the backups are from different times",
     )
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def recover(
     client: Client, console: Console, lost: str, node: str, empty: bool, yes: bool, allow_mix: bool = False
 ) -> None:
-    """Restore all volumes of a host that is lost for good on other hosts, and start their tasks there.
+    """Restore all volumes of a permanently lost host on other hosts, and start their tasks there.
 
-    It asks every place that could have a backup, and takes the newest.
+    The command searches every host and repository that could have a backup, and uses the newest backup.
     Volumes that are saved together get the newest backup that all of them have.
     Switch the lost host off first. All changes since each backup are lost. If the host returns, its data is set aside.
-    With --empty, a volume whose backup is a command's output gets it in a second volume, NAME-dump-ID.
+    With --empty, a dump (the output of a backup command) is restored into a second volume, NAME-dump-ID.
     Run the command again if it was interrupted or left volumes behind. It waits until the tasks run.
     """
     jobs, owned = Jobs(client, tell=console.print), volume_recovery.read_plan(client, lost, node, allow_mix=allow_mix)
@@ -53,7 +57,8 @@ def recover(
     if possible := [entry for entry in plan if not obstacles[entry.volume]]:
         if any(entry.way is not Way.ADOPT for entry in possible):
             console.print(
-                f"All later changes are lost. {lost} must be switched off: if it is only cut off, its tasks run."
+                f"All later changes are lost. {lost} must be switched off: if it is only disconnected, "
+                "its tasks are still running."
             )
         ask_consent(f"Recover {counted(len(possible), 'volume')}?", given=yes)
     for entry in possible:
@@ -78,7 +83,7 @@ def recover(
 def _advise_empty(lost: str, entry: LostVolume) -> str:
     advice = f"As a last resort, swarm volume recover {lost} --empty starts {entry.volume} without data."
     if entry.dump_volume:
-        advice += f" Its dump goes into volume {entry.dump_volume}; stop its clients until you have loaded that."
+        advice += f" Its dump goes into volume {entry.dump_volume}; stop its clients until you have loaded the dump."
     return advice
 
 

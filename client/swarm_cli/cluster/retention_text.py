@@ -13,7 +13,10 @@ from swarm_client.rules.words import counted, parse_stamp
 def describe_expiry(outcome: Outcome, found: Json) -> list[str]:
     """Return the lines that follow a manual backup. `found` is the list of the volume's backups."""
     if outcome.snapshot is None or not outcome.snapshot.cause:
-        return ["Until all hosts have release 0.8, a manual backup takes a scheduled one's place in swarm.backup.keep."]
+        return [
+            "Until all hosts have release 0.8, a manual backup counts as a scheduled backup for the retention in "
+            "swarm.backup.keep."
+        ]
     lines = [f"Expired: {backup}" for backup in outcome.expired]
     if unnamed := outcome.expired_count - len(outcome.expired):
         lines.append(f"Expired: {counted(unnamed, 'older backup')}")
@@ -32,7 +35,8 @@ def describe_former_keep(found: Json) -> list[str]:
         return []
     rules, end = describe_keep(former.get("Keep", {})), _describe_end_of_grace(former["LoweredAt"])
     return [
-        f"Retention was lowered from {rules} to {describe_keep(found['Keep'])}. That deletes backups from {end} on."
+        f"Retention was lowered from {rules} to {describe_keep(found['Keep'])}. "
+        f"The new retention deletes backups from {end} on."
     ]
 
 

@@ -3,9 +3,9 @@
     swarm route ls                          all names with their tasks and certificates, and the routers
     swarm route ls shop.example.com         only this name; fails unless it works
     swarm route renew shop.example.com      get a new certificate now
-    swarm route ca > root.pem               the root that signs .localhost, .test and .internal names
+    swarm route ca > root.pem               the root certificate that signs .localhost, .test and .internal names
     swarm route set                         the settings
-    swarm route set access_log=on           change one; an empty value restores its default
+    swarm route set access_log=on           change one setting; an empty value restores its default
 
 A service gets a name with the label swarm.http.host.
 """
@@ -58,7 +58,7 @@ def _fetch(client: Client, name: str = "") -> RouteList:
 
 
 def ls(client: Client, console: Console, name: str, as_json: bool) -> None:
-    """List the names and routers, and say what does not work. With NAME, the command fails unless it is ready."""
+    """List the names and routers, and say what does not work. With NAME, fail unless that route is ready."""
     found = _fetch(client, name)
     if as_json:
         console.out(msgspec.json.format(msgspec.json.encode(found)).decode())
@@ -122,9 +122,9 @@ def renew(client: Client, console: Console, name: str, timeout: int) -> None:
             break
     else:
         hosts = ", ".join(f"{router.hostname} ({router.error or router.state})" for router in behind)
-        what = "there is no new certificate yet" if new.id == old else f"the new one is not served by {hosts}"
+        what = "there is no new certificate yet" if new.id == old else f"the new certificate is not served by {hosts}"
         reasons = "".join(f"; {text}" for text in (*found.routes[0].problems, *found.routes[0].warnings))
-        raise ClientError(f"after {timeout} s {what}{reasons}; the leader goes on, see: swarm route ls {name}")
+        raise ClientError(f"after {timeout} s {what}{reasons}; the leader keeps trying, see: swarm route ls {name}")
     console.print(f"{name} has a new certificate from {new.issuer}, valid until {new.not_after}")
     for router in found.routers:
         if router.state == "down":
@@ -137,7 +137,7 @@ def ca(client: Client, console: Console) -> None:
 
 
 def set_(client: Client, console: Console, changes: list[str]) -> None:
-    """Show the routers' settings, after changing those that are given. They are labels of the cluster."""
+    """Show the routers' settings, after applying the given changes. The settings are stored as cluster labels."""
     swarm = client.get("/swarm")
     labels = dict(swarm["Spec"].get("Labels") or {})
     for label, value in map(_change, changes):

@@ -1,13 +1,13 @@
-"""`swarm secret`: the secrets that labels and settings name. No argument or output has a value.
+"""`swarm secret`: manage the secrets that labels and settings refer to. Values are never arguments, and never printed.
 
     openssl rand -hex 32 | tee backup-password | swarm secret create backup-password
     swarm secret create shop-tls-1 shop.pem
     swarm secret ls
     swarm secret rm shop-tls-1
 
-A secret never changes. To rotate one, create another name, put that into the label or setting, deploy, and remove the
-old one. A deployment does all that by itself for the secrets in a compose file. A new backup password opens
-existing backups only after `restic key add`.
+A secret never changes. To rotate it, create a secret with a new name, put that name into the label or setting, deploy,
+and remove the old secret. A deployment rotates the secrets of a compose file automatically.
+A new backup password decrypts existing backups only after `restic key add`.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
-_IN_PROJECT = "a deployment has made it; change or remove it in the project, and deploy"
+_IN_PROJECT = "a deployment created this secret; change or remove it in the project, and deploy"
 
 
 def add_commands(commands: Commands) -> None:
@@ -39,20 +39,23 @@ def add_commands(commands: Commands) -> None:
     add_json(add_verb(actions, "ls", ls, "list the secrets and their users"))
     parser = add_verb(actions, "rm", rm, "remove secrets that nothing uses")
     parser.add_argument("names", metavar="NAME", nargs="+")
-    parser.add_argument("--force", action="store_true", help="also one that existing backups may need")
+    parser.add_argument("--force", action="store_true", help="also remove a secret that existing backups may need")
     add_yes(parser)
 
 
 def create(client: Client, console: Console, name: str, file: str) -> None:
-    """Store the bytes of a file or a pipe as they are. At a terminal, it asks for one line and does not show it."""
+    """Store the bytes of a file or a pipe as they are. At a terminal, prompt for one line without showing it."""
     for secret in (it for it in client.get("/secrets") if it["Spec"]["Name"].lower() == name.lower()):
-        remedy = f"create another name, put that into the label or setting, deploy, and run `swarm secret rm {name}`"
+        remedy = (
+            "create a secret with another name, put that name into the label or setting, deploy, "
+            f"and run `swarm secret rm {name}`"
+        )
         raise ClientError(
             f"secret {name} exists, and a secret never changes", remedy=_IN_PROJECT if _stack_of(secret) else remedy
         )
     data = _read(name, file)
     if not data.strip():
-        raise ClientError("the value is empty", remedy="check the file or the command that should give it")
+        raise ClientError("the value is empty", remedy="check the file or the command that supplies the value")
     if len(data) > limits.SECRET_DATA.most:
         raise ClientError(f"a secret may have up to {limits.SECRET_DATA.most} bytes")
     client.post("/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
@@ -74,7 +77,8 @@ def _read(name: str, file: str) -> bytes:
         return b""
     except OSError as error:  # the argument may be the value, so the message leaves it out
         raise ClientError(
-            f"cannot read the file: {error.strerror}", remedy="name a file, or pipe the value; it is never an argument"
+            f"cannot read the file: {error.strerror}",
+            remedy="name a file, or pipe the value; the value cannot be passed as an argument",
         ) from None
 
 
@@ -140,12 +144,12 @@ def rm(client: Client, console: Console, names: list[str], force: bool, yes: boo
         if name not in known:
             raise ClientError(f"there is no secret {name}", remedy="see `swarm secret ls`")
         if users := known[name]["UsedBy"]:
-            remedy = _IN_PROJECT if known[name]["Stack"] else "give them another one first"
+            remedy = _IN_PROJECT if known[name]["Stack"] else "switch them to another secret first"
             raise ClientError(f"secret {name} is in use by {', '.join(users)}", remedy=remedy)
         if known[name]["Opens"] and not force:
             raise ClientError(
-                f"secret {name} may be all that opens the backups of {', '.join(known[name]['Opens'])}",
-                remedy="if you have its value elsewhere, or need those backups no more, add --force",
+                f"secret {name} may be the only password for the backups of {', '.join(known[name]['Opens'])}",
+                remedy="if you have its value elsewhere, or no longer need those backups, add --force",
             )
     ask_on_terminal(f"Delete {', '.join(names)}? A secret's value cannot be read back.", yes)
     for name in dict.fromkeys(names):

@@ -44,13 +44,15 @@ def add_commands(commands: Commands) -> None:
         default=STATE_SCHEDULE,
         help="a cron expression, in UTC or after CRON_TZ=ZONE (default: %(default)s)",
     )
-    parser.add_argument("--keep", default=STATE_KEEP, help="as in swarm.backup.keep (default: %(default)s)")
+    parser.add_argument(
+        "--keep", default=STATE_KEEP, help="retention rules, as in the label swarm.backup.keep (default: %(default)s)"
+    )
     add_yes(parser)
-    add_yes(add_verb(actions, "off", off, "make no more state backups"))
+    add_yes(add_verb(actions, "off", off, "turn state backups off"))
     parser = add_verb(actions, "backup", backup, "make a state backup now")
     either = parser.add_mutually_exclusive_group()
     either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
-    either.add_argument("--cancel", action="store_true", help="end the running state backup instead")
+    either.add_argument("--cancel", action="store_true", help="cancel the running state backup instead")
     volume_backups.add_expiry_options(parser, either)
     add_json(add_verb(actions, "backups", backups, "list the state backups"))
     add_actions(actions)
@@ -61,7 +63,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("file", type=Path, metavar="FILE")
     parser.add_argument("sources", nargs="+", metavar="SOURCE", help="a repository, or a file from `state pack`")
     add_yes(parser)
-    reading = add_verb(actions, "inspect", contents, "print what a repository can bring back, as JSON")
+    reading = add_verb(actions, "inspect", contents, "print what can be restored from a repository, as JSON")
     reading.add_argument("source", metavar="REPOSITORY", help="s3:URL, sftp://USER@HOST/PATH or /FOLDER")
     for one in (parser, reading):
         one.add_argument("--backup", dest="wanted", metavar="BACKUP", default="", help=backup_choice.HELP)
@@ -94,9 +96,9 @@ def _read_repository(client: Client) -> str:
 
 
 def off(client: Client, console: Console, yes: bool) -> None:
-    """Make no more state backups. The existing ones stay in their repository."""
+    """Turn state backups off. The existing backups stay in their repository."""
     if present := _read_repository(client):
-        ask_on_terminal(f"Stop the state backups to {present}, and forget their settings?", yes)
+        ask_on_terminal(f"Stop the state backups to {present}, and delete their settings?", yes)
     client.post(PLAN, {"Labels": {}})
     console.print("State backups are off.")
 
@@ -104,7 +106,7 @@ def off(client: Client, console: Console, yes: bool) -> None:
 def backup(
     client: Client, console: Console, init: bool, cancel: bool, expire_now: bool = False, yes: bool = False
 ) -> None:
-    """Make a state backup now. It goes on if you interrupt this command."""
+    """Make a state backup now. The backup continues if you interrupt this command."""
     volume_backups.backup(client, console, STATE, init, cancel, expire_now, yes)
 
 

@@ -34,7 +34,9 @@ def add_actions(actions: Commands) -> None:
     restoring = add_verb(actions, "restore", restore, "restore the cluster on a host that is in no cluster")
     for action in (saving, checking, restoring):
         action.add_argument("file", type=Path, metavar="FILE")
-        action.add_argument("--key-file", type=Path, help=f"file with the secret (default: ${VARIABLE} or a prompt)")
+        action.add_argument(
+            "--key-file", type=Path, help=f"file with the passphrase (default: ${VARIABLE} or a prompt)"
+        )
     add_yes(saving)
     for name in ("listen", "advertise", "data-path"):
         restoring.add_argument(f"--{name}-addr", default="", help="same as for `docker swarm init`")
@@ -89,7 +91,7 @@ def restore(
         node_id = client.post("/swarm-agent/v1/restore", request)
     console.print(f"The cluster is restored; this node ({node_id}) is its only manager.")
     if keys := _name_access_keys(saved):
-        console.print(f"These access keys are let in, even if you have removed them since: {keys}.")
+        console.print(f"These access keys can log in, even if you removed them after the backup: {keys}.")
     console.print("To add other hosts, get a token with `docker --context swarm swarm join-token worker`.")
 
 

@@ -42,18 +42,33 @@ SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it copies or syncs 
 
 def add_commands(actions: Commands) -> None:
     parser = add_verb(actions, "import", import_, "fill a volume from a folder or a tar archive")
-    parser.add_argument("name", metavar="VOLUME", help="it is created if it is missing")
-    parser.add_argument("source", metavar="FOLDER|FILE|-", help="an archive may have gzip, bzip2 or xz")
-    parser.add_argument("--node", default="", help="the host for a new volume (default: that of its stack's volumes)")
-    parser.add_argument("--owner", metavar="UID[:GID]", default="", help="give all files to this user")
+    parser.add_argument("name", metavar="VOLUME", help="the volume, which is created if it does not exist")
+    parser.add_argument(
+        "source",
+        metavar="FOLDER|FILE|-",
+        help="the data to import; a tar archive may be compressed with gzip, bzip2 or xz",
+    )
+    parser.add_argument(
+        "--node", default="", help="the host for a new volume (default: the host of its stack's volumes)"
+    )
+    parser.add_argument("--owner", metavar="UID[:GID]", default="", help="make this user the owner of all files")
     parser.add_argument(
         "--allow-empty", action="store_true", help="let a source without data replace the volume's data"
     )
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser = add_verb(actions, "export", export, "copy a volume into a folder or a tar archive")
     parser.add_argument("name", metavar="VOLUME")
-    parser.add_argument("target", metavar="FOLDER|FILE|-", help="a new name; .tar, .gz, .bz2 and .xz mean an archive")
-    parser.add_argument("--max-pause", metavar="DURATION", default="30s", help="of its tasks (default: %(default)s)")
+    parser.add_argument(
+        "target",
+        metavar="FOLDER|FILE|-",
+        help="a path that does not exist yet; .tar, .gz, .bz2 and .xz mean an archive",
+    )
+    parser.add_argument(
+        "--max-pause",
+        metavar="DURATION",
+        default="30s",
+        help="maximum time to pause the volume's tasks (default: %(default)s)",
+    )
     parser = add_verb(actions, "dump", dump, "print a backup that is the output of a command")
     parser.add_argument("name", metavar="VOLUME")
     parser.add_argument("snapshot", metavar="BACKUP", nargs="?", default="", help=backup_choice.HELP)
@@ -88,7 +103,7 @@ def _counted(pieces: Iterator[bytes]) -> Iterator[bytes]:
 def import_(
     client: Client, console: Console, name: str, source: str, node: str, owner: str, yes: bool, allow_empty: bool
 ) -> None:
-    """Replace a volume's data with a folder or a tar archive. Files keep their modes and their owners' numbers.
+    """Replace a volume's data with a folder or a tar archive. Files keep their modes and their numeric owners.
 
     The tasks run until all files are on the host's disk. Then they restart, and their former data is set aside.
     The command returns when they run again.
@@ -147,13 +162,14 @@ def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], ter
         raise ClientError(f"volume {volume.name} is moving", remedy="try again afterwards")
     if volume.state == "unavailable" and not term:
         raise ClientError(
-            f"the host of volume {volume.name} is down", remedy="if it is lost, choose another with --node"
+            f"the host of volume {volume.name} is down", remedy="if it is lost, choose another host with --node"
         )
     if term or volume.node_id:
         chosen: Json = client.get(join_path("/nodes", term or volume.node_id))
         if volume.node_id not in ("", chosen["ID"]) and volume.state != "unavailable":
             raise ClientError(
-                f"volume {volume.name} is imported on its owner, {volume.hostname}", remedy="move it first"
+                f"volume {volume.name} can only be imported on its owner, {volume.hostname}",
+                remedy="leave out --node, or move the volume first",
             )
         return chosen
     # A task needs all its volumes on one host.
@@ -180,7 +196,7 @@ def _exists(client: Client, volume: VolumeInfo) -> bool:
 def _intent(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], host: str) -> str:
     name = volume.name
     if volume.state == "unavailable":
-        return f"Volume {name} goes to {host}. {volume.hostname} must be switched off: else its tasks still run."
+        return f"Volume {name} goes to {host}. {volume.hostname} must be switched off, or its tasks keep running."
     if _exists(client, volume):
         return f"Volume {name} gets these files, on {host}. Its tasks restart, and its present data is set aside."
     if meant := [it.name for it in volumes if it.name[len(_stack_of(it.name)) + 1 :] == name]:
@@ -218,7 +234,7 @@ def _download(client: Client, name: str, **query: str) -> Iterator[bytes]:
 
 
 def export(client: Client, name: str, target: str, max_pause: str) -> None:
-    """Copy one instant of a volume's data to this machine.
+    """Copy a point-in-time snapshot of a volume's data to this machine.
 
     If tasks write to it, its host needs room for a copy, and the tasks pause briefly, as for a backup.
     """
@@ -229,7 +245,7 @@ def export(client: Client, name: str, target: str, max_pause: str) -> None:
         is_yours = local_archives.is_folder(target) and os.geteuid()
         _aside().print(
             f"{target} has the data of {name}"
-            + ("; all files are yours, and only an archive keeps their owners" if is_yours else "")
+            + ("; you own all the files, because only an archive keeps the original owners" if is_yours else "")
         )
 
 
@@ -246,7 +262,9 @@ def dump(client: Client, name: str, snapshot: str) -> None:
     snapshot = backup_lists.resolve_time(jobs, name, snapshot)
     chosen = jobs.plan_restore(name, {"Snapshot": snapshot, "To": temporary}).snapshot
     if not chosen.dump:
-        raise ClientError(f"{chosen} has files", remedy="get them with `swarm volume fetch`")
+        raise ClientError(
+            f"{chosen} has files, not the output of a backup command", remedy="get them with `swarm volume fetch`"
+        )
     _aside().print(f"{name}: {chosen}")
     try:
         jobs.run(name, "restore", {"Snapshot": chosen.id, "To": temporary})

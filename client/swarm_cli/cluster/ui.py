@@ -87,7 +87,7 @@ def worker_error(managers: list[str]) -> str:
 
 
 def create_token(client: Client, console: Console, name: str, role: str, expires: str) -> None:
-    """Create a token. Only its hash leaves this command."""
+    """Create a token. It is printed once, and the cluster stores only its hash."""
     try:
         life = read_duration(expires)
     except ValueError as error:
@@ -110,5 +110,5 @@ def list_tokens(client: Client, console: Console, as_json: bool) -> None:
 
 
 def remove_token(client: Client, name: str, yes: bool) -> None:
-    ask_on_terminal(f"Revoke the token of {name} for good?", yes)
+    ask_on_terminal(f"Revoke the token of {name} permanently?", yes)
     client.delete(join_path(TOKENS, name))

@@ -19,20 +19,22 @@ from swarm_client.rules.words import moment_text
 
 
 def add_commands(actions: Commands) -> None:
-    parser = add_verb(actions, "verify", verify, "prove that the newest backup works")
+    parser = add_verb(actions, "verify", verify, "run a proof (restore test) of the newest backup")
     add_json(parser)
     parser.add_argument("name", metavar="VOLUME")
     either = parser.add_mutually_exclusive_group()
-    either.add_argument("--node", default="", help="the host for the proof (default: not the owner, if possible)")
+    either.add_argument(
+        "--node", default="", help="the host for the proof (default: not the volume's own host, if possible)"
+    )
     either.add_argument("--last", action="store_true", help="show the last proof instead")
-    either.add_argument("--cancel", action="store_true", help="end the running proof instead")
+    either.add_argument("--cancel", action="store_true", help="cancel the running proof instead")
 
 
 def verify(client: Client, console: Console, name: str, node: str, last: bool, cancel: bool, as_json: bool) -> None:
     """Restore the newest backup into a scratch folder, start the service on it without a network, and remove both.
 
-    The volume and its tasks are left alone. The command fails if the proof fails or has to be postponed.
-    The proof goes on if you interrupt this command.
+    The volume and its tasks are not changed. The command fails if this proof (restore test) fails or is postponed.
+    The proof continues if you interrupt this command.
     """
     if cancel:
         client.delete(path_of(name, "proof"))
@@ -60,7 +62,9 @@ def _last(client: Client, console: Console, name: str) -> ProofOutcome:
     if health.state == "overdue":
         console.print(f"Warning: {health.problem}")
     if outcome is None:
-        raise ClientError(f"no backup of {name} has been proven", remedy=f"run swarm volume verify {name}")
+        raise ClientError(
+            f"no backup of {name} has passed a proof (restore test)", remedy=f"run swarm volume verify {name}"
+        )
     console.print(f"Last proof: {moment_text(outcome.ended_at)}")
     return outcome
 

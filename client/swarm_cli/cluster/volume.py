@@ -58,22 +58,32 @@ def add_commands(commands: Commands) -> None:
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("node", metavar="NODE", nargs="?", default="", help="name or id (default: the leader chooses)")
     choice.add_argument("--cancel", action="store_true", help="abort the move; the volume stays where it is")
-    parser.add_argument("--detach", action="store_true", help="do not wait for the end")
-    parser = add_verb(actions, "adopt", adopt, "choose which data a volume has")
+    parser.add_argument("--detach", action="store_true", help="do not wait for the move to finish")
+    parser = add_verb(actions, "adopt", adopt, "choose which copy becomes a volume's current data")
     parser.add_argument("name", metavar="VOLUME", help="the volume's name")
     parser.add_argument("node", metavar="NODE", help="the node that has the data")
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--copy", metavar="ID", default="", help="use this set-aside copy; `inspect` lists them")
     choice.add_argument("--empty", action="store_true", help="start without data")
-    parser.add_argument("--force", action="store_true", help="consent to replace the current data")
-    parser.add_argument("--allow-mix", action="store_true", help="go back alone, although others are saved with it")
+    parser.add_argument("--force", action="store_true", help="allow replacing the current data")
+    parser.add_argument(
+        "--allow-mix",
+        action="store_true",
+        help="revert only this volume, even if it is backed up together with other volumes",
+    )
     parser = add_verb(actions, "rm", rm, "delete volumes with their data")
     parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service uses")
     add_yes(parser)
     parser = add_verb(actions, "release", release, "stop managing volumes, and keep their data")
-    parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service with the label uses")
+    parser.add_argument(
+        "names", metavar="VOLUME", nargs="+", help="volumes that no service with swarm.volumes=managed uses"
+    )
     parser = add_verb(actions, "settings", settings, "show or change the cluster's settings for volumes")
-    parser.add_argument("--default", choices=(MANAGED, LOCAL), help="for new services without the label")
+    parser.add_argument(
+        "--default",
+        choices=(MANAGED, LOCAL),
+        help="the kind of volumes for new services without the label swarm.volumes",
+    )
     parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
     backup.add_commands(actions)
     backup_files.add_commands(actions)
@@ -173,7 +183,7 @@ def _progress(move: MoveInfo | Move) -> str:
 def move(client: Client, console: Console, name: str, node: str, cancel: bool, detach: bool) -> None:
     """Move a volume while both hosts are up. Its tasks run during the first copy, and stop for the last one.
     Volumes that share a task with it move too. The command returns when the tasks run again.
-    The move goes on if you interrupt it."""
+    The move continues if you interrupt the command."""
     if cancel:
         kept = volume_changes.cancel_move(client, name)
         console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
@@ -239,7 +249,7 @@ def rm(client: Client, console: Console, names: list[str], yes: bool) -> None:
 
 
 def release(client: Client, console: Console, names: list[str]) -> None:
-    """Turn managed volumes into plain ones on their hosts. Their tasks may then start on other hosts, without them."""
+    """Turn managed volumes into plain Docker volumes. Their tasks may then start on other hosts, without the data."""
     for name in names:
         _remove(client, name, 1)
         console.print(f"volume {name} is no longer managed")
@@ -251,7 +261,10 @@ def _remove(client: Client, name: str, keep_data: int | None) -> None:
 
 
 def settings(client: Client, console: Console, default: str | None, keep_old: str | None) -> None:
-    """With --default managed, a new service gets the label if it has one replica, or a volume for each slot."""
+    """Show or change the cluster's settings for volumes.
+
+    With --default managed, a new service gets swarm.volumes=managed if it has one replica, or a volume for each slot.
+    """
     for label, value in ((KEEP_OLD, keep_old), (LABEL, "" if default == LOCAL else default)):
         if value is not None:
             set_labels(client, {label: value})

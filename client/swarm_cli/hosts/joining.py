@@ -41,7 +41,8 @@ def init(
 ) -> None:
     """Install Docker Engine and the agent on servers, form a cluster, and remember it.
 
-    The first three servers become managers; of fewer, only the first. All serve HTTP and HTTPS.
+    The first three servers become managers. With fewer than three servers, only the first becomes a manager.
+    All servers serve HTTP and HTTPS.
     --cluster names the new cluster. Without servers, the command applies your changes to the inventory.
     """
     count = managers or (3 if len(addresses) >= 3 else 1)
@@ -53,7 +54,7 @@ def init(
     if managers and managers > len(typed):
         raise ClientError(f"--managers {managers} needs at least {managers} servers")
     if encryption and inventory_only:
-        raise ClientError("the inventory does not keep --encryption; give it to the `swarm init` that follows")
+        raise ClientError("the inventory does not store --encryption; pass that option to the next `swarm init`")
     # Only this run gets the choice. In the inventory, it would undo a later `swarm encryption on`.
     encrypts = encryption == "on" if encryption else None
     if router_address is not None:
@@ -85,7 +86,9 @@ def init(
     if not cluster.managers:
         remembered.use(cluster.name, output)
     if problems and not cluster.managers:  # an older cluster may admit only a load balancer, and scripts rely on it
-        advice = "Then run the same command again. If only a load balancer is to reach the routers, nothing is wrong."
+        advice = (
+            "Then run the same command again. If only a load balancer needs to reach the routers, nothing is wrong."
+        )
         raise ClientError("\n".join([*problems, advice]))
     output.warn(problems)
 
@@ -165,7 +168,7 @@ def same_servers(operation: Operation, typed: list[Server], with_roles: bool, no
         raise ClientError(
             f"the cluster {name} already has other servers: {', '.join(map(str, servers))}\n"
             "To add some, use `swarm host add`. For a second cluster, add --cluster NAME.\n"
-            f"To begin anew, run `swarm cluster forget {name}`."
+            f"To start over, run `swarm cluster forget {name}`."
         )
     advice = f"in {operation.cluster.inventory}, then run: swarm init --cluster {name}"
     if with_roles and [server and server.group for server in found] != [server.group for server in typed]:
@@ -219,7 +222,7 @@ def enter(
         name = inventory_name(login.hostname)
         if twin := next((other for other in servers if other.name == name), None):
             raise ClientError(
-                f"{server} has the same hostname as {twin}: {login.hostname}. Give each server its own with "
+                f"{server} has the same hostname as {twin}: {login.hostname}. Give each server a unique hostname with "
                 "`hostnamectl set-hostname NAME`. To replace a dead host, use `swarm host replace`."
             )
         variables = {**entry_of(given, server, login), **(own or {})}

@@ -22,7 +22,7 @@ def list_hosts(form: str, client: Client, output: Output) -> None:
         _print_nodes(nodes, output)
         output.warn(namesake_warnings(nodes))
         output.warn(
-            f"the reboot of {node['hostname']} has not ended; if no command is at work, finish it with "
+            f"the reboot of {node['hostname']} has not ended; if no reboot command is still running, finish it with "
             f"`swarm host reboot {node['hostname']}`"
             for node in filter(has_begun, nodes)
         )

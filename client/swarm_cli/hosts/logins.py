@@ -95,7 +95,7 @@ class Logins:
             password = _ask(f"{'Try again. ' if again else ''}sudo password of {login.user} on {server.address}: ")
             if password is None:
                 raise ClientError(
-                    f"sudo on {server} needs a password. Type it in a terminal, or name a file that has it in "
+                    f"sudo on {server} needs a password. Type it in a terminal, or set the path of a password file in "
                     f"{_PASSWORD_VARIABLES[0]}."
                 )
             if not (refusal := self._refusal(server, password)):

@@ -51,7 +51,7 @@ def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argpa
             output.line(f"{target['hostname']} runs as another node, and stays in the inventory.")
         else:
             path = operation.cluster.inventory
-            output.warn([f"no host that answers is this node; if {path} lists it, remove it there"])
+            output.warn([f"no reachable host matches this node; if {path} lists the node's host, remove it there"])
 
 
 def upgrade(

@@ -39,7 +39,9 @@ def chosen(options: argparse.Namespace) -> Cluster:
     if target.cluster:
         return target.cluster
     if uses_key(target.endpoints[0]):
-        raise ClientError(f"this command is for administrators only, and {target.endpoints[0].url} takes access keys")
+        raise ClientError(
+            f"this command is for administrators only, and {target.endpoints[0].url} is a login for access keys"
+        )
     if not clusters.names():
         raise ClientError(
             "this machine remembers no cluster. Create one with `swarm init`, or see `swarm cluster add`."
@@ -108,7 +110,7 @@ class Operation:
                 self._down.discard(server.name)
             elif may_be_down:
                 self._down.add(server.name)
-                self.output.warn([f"cannot log in to {server.name} ({server}); going on without it"])
+                self.output.warn([f"cannot log in to {server.name} ({server}); continuing without it"])
             else:
                 raise ClientError(
                     f"cannot log in to {server}, so no host was changed. Check that `ssh ssh://{server}` works."
@@ -127,7 +129,7 @@ class Operation:
             if _release(version) > _release(__version__):
                 raise ClientError(
                     f"{server.name} runs {version}, and this command would install the older {__version__}. Upgrade "
-                    "the command first. To go back on purpose, use the playbook swarm.cluster.upgrade."
+                    "the command first. To downgrade on purpose, use the playbook swarm.cluster.upgrade."
                 )
 
     def text(self) -> str:

@@ -32,13 +32,13 @@ def reboot(
 ) -> None:
     """Reboot hosts one at a time. Tasks without data and the floating address move first; volumes stay.
 
-    It stops before a reboot that would cost more than you accept:
+    The command stops before a reboot that would have one of these effects, unless --accept lists it:
 
       volume   a service pauses, because its data is on the host
       data     a service loses what it has in an anonymous volume
       service  a service has no task for a while
-      router   a name does not answer
-      manager  the only manager is away
+      router   a site's host name does not answer
+      manager  the only manager is down
       quorum   too few managers are left
 
     The next host follows when this one and all services are back.
@@ -71,7 +71,9 @@ def reboot(
 def _find(servers: list[Server], name: str) -> Server:
     found = [server for server in servers if server.name == name] or list(filter(parse(name).means, servers))
     if len(found) != 1:
-        raise ClientError(f"{name} is not one host of the inventory, which has {', '.join(it.name for it in servers)}")
+        raise ClientError(
+            f"{name} does not match exactly one host of the inventory, which has {', '.join(it.name for it in servers)}"
+        )
     return found[0]
 
 
@@ -83,7 +85,7 @@ def _check_silent_login(server: Server) -> None:
     done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace")
     if done.returncode:
         raise ClientError(
-            f"after its reboot, this command must log in to {server} without a question, which fails: "
+            f"after the reboot, this command must log in to {server} without a prompt, but a test login failed: "
             f"{done.stderr.strip()}\nNo host was changed. Use a key, and load it with `ssh-add` if it has a passphrase."
         )
 

@@ -38,7 +38,7 @@ def recover(
     removed, and their volumes get the newest backups. It shows its plan and asks once. It refuses while the cluster has
     a quorum, except to finish a run that was interrupted.
 
-    If no manager is left, a worker becomes one from the newest state backup. That needs --password-file.
+    If no manager is left, a worker becomes a manager, with the newest state backup. That needs --password-file.
     """
     key = _read_key(unlock_key_file) if unlock_key_file else ""
     variables = {"swarm_abandon_volumes": abandon_volumes or None, **_backup_variables(options)}
@@ -47,7 +47,9 @@ def recover(
         servers = operation.servers()
         operation.log_in(servers, may_be_down=True)
         if not operation.reached:
-            raise ClientError(f"no host answers. If all are lost for good, use `swarm restore`; see {DISASTERS_PAGE}.")
+            raise ClientError(
+                f"no host answers. If all hosts are permanently lost, use `swarm restore`; see {DISASTERS_PAGE}."
+            )
         unlocking = _key_inventory(operation, key) if key else []
         no_key = "" if dry_run else None  # it overrides the inventory's too
         planned = operation.play("recover", *unlocking, recover_plan_only=True, swarm_unlock_key=no_key, **variables)
@@ -77,7 +79,7 @@ def recover(
             strike(operation, name)
             output.line(f"{name} is removed from the inventory.")
         if plan["kept"]:
-            output.heading("The cluster has a quorum, but some volumes still wait.")
+            output.heading("The cluster has a quorum, but some volumes are not recovered yet.")
             show_done({"lines": plan["kept"].values()}, output)
         else:
             output.heading("The cluster has a quorum. Add new managers with: swarm host add --manager SERVER...")
@@ -118,7 +120,7 @@ def _read_key(path: Path) -> str:
     except OSError as error:
         raise ClientError(f"cannot read {path}: {error.strerror}") from None
     if not key.startswith("SWMKEY-1-"):
-        raise ClientError(f"{path} has no unlock key; one starts with SWMKEY-1-")
+        raise ClientError(f"{path} has no unlock key; an unlock key starts with SWMKEY-1-")
     return key
 
 

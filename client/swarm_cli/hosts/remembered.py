@@ -25,9 +25,14 @@ def use(name: str, output: Output) -> None:
         return
     if not target.cluster:
         other = f"SWARM_HOST, DOCKER_HOST or the Docker context selects {target.endpoints[0].url}"
-        output.warn([f"{other}, so commands act on that unless you add --cluster {name}"])
+        output.warn([f"{other}, so commands act on that address unless you add --cluster {name}"])
     elif target.cluster.name != name:
-        output.warn([f"SWARM_CLUSTER selects {target.cluster.name}, so commands act on that until you unset it"])
+        output.warn(
+            [
+                f"SWARM_CLUSTER selects {target.cluster.name}, "
+                "so commands act on that cluster until you unset the variable"
+            ]
+        )
 
 
 def add(name: str, file: str, output: Output) -> None:

@@ -25,17 +25,17 @@ from .report import Result
 from .server import Server, inventory_name, parse
 
 _HAS_RETURNED = (
-    "{node} has come back, so its replacement has ended. Volumes that were already recovered stay where they are.\n"
+    "{node} has come back, so its replacement is cancelled. Volumes that were already recovered stay where they are.\n"
     "To keep {node}, run `swarm init`, which gives it its role again. That also adds the new server, unless you take "
     "it out with `swarm host rm NAME`.\n"
-    "To exchange {node} without a loss, run `swarm init` and then `swarm host rm {node}`."
+    "To replace {node} without data loss, run `swarm init` and then `swarm host rm {node}`."
 )
 
 
 def replace(name: str, address: str | None, options: argparse.Namespace, output: Output) -> None:
-    """Replace a host that is gone for good, or was reinstalled. Its volumes come from their newest backups.
+    """Replace a host that is permanently lost, or was reinstalled. Its volumes come from their newest backups.
 
-    The server gets the old host's role, router and labels. Leave it out if the old host was reinstalled at its address.
+    The server gets the old host's role, router and labels. Omit SERVER if the old host was reinstalled at its address.
     The command shows its plan and asks once. After an interruption, run it again.
     """
     typed = parse(address) if address is not None else None
@@ -136,7 +136,7 @@ def _check_fingerprint(server: Server, key: NewKey | None, expected: str | None)
     if key and expected and expected != key.fingerprint:
         raise ClientError(
             f"{server} shows the host key {key.fingerprint}, not {expected}, so nothing was changed. It may be another "
-            f"machine. This prints the right one on the server's console: {key.check}"
+            f"machine. To see the correct fingerprint, run this on the server's console: {key.check}"
         )
 
 
@@ -145,13 +145,14 @@ def _log_in(operation: Operation, new: Server, old: Server | None, servers: list
     try:
         operation.log_in([new])
     except ClientError as error:
-        advice = f"\nIf {new.name} is gone for good, name another server: swarm host replace {new.name} SERVER"
+        advice = f"\nIf {new.name} is permanently lost, name another server: swarm host replace {new.name} SERVER"
         raise ClientError(f"{error}{advice if new == old else ''}") from None
     login = operation.reached[new.name]
     others = [server for server in servers if server not in (old, new)]
     if twin := next((it for it in others if it.name == inventory_name(login.hostname)), None):
         raise ClientError(
-            f"{new} has the same hostname as {twin}: {login.hostname}. Give it its own with `hostnamectl set-hostname "
+            f"{new} has the same hostname as {twin}: {login.hostname}. "
+            "Set a unique hostname with `hostnamectl set-hostname "
             "NAME`."
         )
     if draft:

@@ -48,7 +48,7 @@ def restore(
     options: argparse.Namespace,
     output: Output,
 ) -> None:
-    """Bring a cluster back on empty servers, after all of its hosts were lost.
+    """Restore a cluster on empty servers, after all of its hosts were lost.
 
     It installs the agent on the first server, which reads the repository. Then it shows its plan and asks. It sets the
     servers up as `swarm init` does, restores the state and the volumes, and turns the backups on again. The servers
@@ -106,7 +106,10 @@ def _read_place(text: str) -> str:
             "`swarm offsite set` has printed it."
         ) from None
     if place == CLUSTER:
-        raise ClientError(f"the repository cluster is on the old hosts. If some are left, see {DISASTERS_PAGE}.")
+        raise ClientError(
+            "the repository `cluster` is stored on the old hosts. If some of those hosts are left, "
+            f"see {DISASTERS_PAGE}."
+        )
     return place
 
 
@@ -223,7 +226,7 @@ def _ask(plan: Result, options: argparse.Namespace, output: Output) -> bool:
     try:
         output.confirm("Restore the cluster?", options.yes)
     except ClientError:
-        advice = "" if sys.stdin.isatty() else "\nTo consent without a question, add --yes."
+        advice = "" if sys.stdin.isatty() else "\nTo confirm without a prompt, add --yes."
         raise ClientError(f"{_UNTOUCHED}{advice}") from None
     return True
 

@@ -35,14 +35,34 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Compose's options for a command in a container."""
     add = parser.add_argument
     add("-d", "--detach", action="store_true", help="do not wait for the command")
-    add("-e", "--env", action="append", default=[], metavar="NAME[=VALUE]", help="set a variable, or pass on yours")
+    add(
+        "-e",
+        "--env",
+        action="append",
+        default=[],
+        metavar="NAME[=VALUE]",
+        help="set an environment variable; NAME alone copies the value from your shell",
+    )
     add("-u", "--user", default="", help="run as this user")
     add("-w", "--workdir", default="", metavar="PATH", help="run in this folder")
-    add("-T", "--no-tty", "--no-TTY", action="store_true", help="use no terminal; a pipe never gets one")
-    add("-i", "-t", "--interactive", "--tty", action="store_true", help="the default")
+    add(
+        "-T",
+        "--no-tty",
+        "--no-TTY",
+        action="store_true",
+        help="do not allocate a terminal (TTY); automatic if input or output is redirected",
+    )
+    add(
+        "-i",
+        "-t",
+        "--interactive",
+        "--tty",
+        action="store_true",
+        help="already the default; accepted for compatibility",
+    )
     add("--index", type=positive, help="the number of the replica (default: the first)")
-    add("service", metavar="SERVICE", help="its name in the compose file")
-    add("command", metavar="COMMAND", nargs=argparse.REMAINDER, help="with its arguments")
+    add("service", metavar="SERVICE", help="the service's name in the compose file")
+    add("command", metavar="COMMAND", nargs=argparse.REMAINDER, help="the command to run, with its arguments")
 
 
 def wants_terminal(options: argparse.Namespace) -> bool:
@@ -53,7 +73,7 @@ def wants_terminal(options: argparse.Namespace) -> bool:
 def variables(options: argparse.Namespace) -> list[str]:
     """Raises ClientError."""
     for name in (it for it in options.env if "=" not in it and it not in os.environ):
-        raise ClientError(f"--env {name}: that variable is not set here")
+        raise ClientError(f"--env {name}: that variable is not set in your shell")
     return [it if "=" in it else f"{it}={os.environ[it]}" for it in options.env]
 
 

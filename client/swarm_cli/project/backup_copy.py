@@ -61,7 +61,10 @@ class BackupCopy:
         """Raise ClientError if the copy has gone, or the way to it has broken."""
         self._watcher.join(0.05)
         if not self._watcher.is_alive():
-            raise ClientError(f"the copy has ended, so the command's output may be incomplete: {self._reason}")
+            raise ClientError(
+                "the temporary copy of the service has stopped, so the command's output may be incomplete: "
+                f"{self._reason}"
+            )
 
     def close(self) -> None:
         self._reading.close()

@@ -35,8 +35,8 @@ def add_commands(commands: Commands) -> None:
 def config(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Print the project after overrides, variables, profiles and env files. It shows the values of all variables.
 
-    It needs no cluster, so it lacks the stored variables unless you give --stored. `swarm deploy --dry-run` also checks
-    whether the project can run on a cluster.
+    The command does not connect to the cluster, so the stored variables are missing unless you add --stored.
+    `swarm deploy --dry-run` also checks whether the project can run on a cluster.
     """
     findings = Findings()
     try:

@@ -26,15 +26,21 @@ _IN_TASK = re.compile(r"(?P<service>\w[\w.-]*):(?P<path>.*)", re.DOTALL)
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "cp", copy, "copy files from or to a service's tasks")
     parser.add_argument("source", metavar="SOURCE", help="SERVICE:PATH, or a path on this machine")
-    parser.add_argument("target", metavar="TARGET", help="the other of the two; - is a tar stream")
+    parser.add_argument(
+        "target", metavar="TARGET", help="a path on this machine, or SERVICE:PATH; - means a tar stream"
+    )
     parser.add_argument("--index", type=positive, metavar="N", help="only this replica")
-    parser.add_argument("-a", "--archive", action="store_true", help="as in docker cp: a task's user owns what it gets")
+    parser.add_argument(
+        "-a", "--archive", action="store_true", help="as in docker cp: the task's user owns the copied files"
+    )
     parser.add_argument("-L", "--follow-link", action="store_true", help="follow a symbolic link in SOURCE")
     add_yes(parser)
 
 
 def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
-    """Copy from the first replica of a service, or to all that run. Only what lands in a volume outlasts the task.
+    """Copy from the first replica of a service, or to all running replicas.
+
+    Copied files are lost when the task is replaced, unless they are in a volume.
 
     swarm cp web:/app/report.csv .
     swarm cp ./logo.png web:/app/uploads/
@@ -80,7 +86,7 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
             return code
     if failed := [name for name, code in codes if code]:
         reached = ", ".join(name for name, code in codes if not code)
-        raise ClientError(f"the copy failed for {', '.join(failed)}; it reached {reached or 'no replica'}")
+        raise ClientError(f"the copy failed for {', '.join(failed)}; it succeeded for {reached or 'no replica'}")
     return 0
 
 

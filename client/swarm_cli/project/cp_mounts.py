@@ -33,8 +33,8 @@ def check_target(task: Json, source: str, path: str) -> list[str]:
             raise ClientError(f"{target} is read-only in the task", remedy="change it in the project, and deploy")
         if mounts[target] == _TMPFS:
             remedy = "use a pipe, as in `swarm exec SERVICE tee PATH < FILE`"
-            raise ClientError(f"{target} is in memory, where the engine cannot copy to", remedy=remedy)
-    text = "is the task's own copy of a folder, so a command that ends the task will ask for --drop-writes"
+            raise ClientError(f"{target} is in memory (tmpfs), and Docker cannot copy files into it", remedy=remedy)
+    text = "is the task's own copy of a folder, so a command that stops or replaces the task will require --drop-writes"
     return [f"{it} {text}" for it in reached if mounts[it] == CONTENT]
 
 
@@ -44,7 +44,7 @@ def check_source(task: Json, path: str) -> list[str]:
     target = _mount_at(mounts, root)
     if target and mounts[target] == _TMPFS and not any(root in it.parents for it in mounts):
         remedy = "use a pipe, as in `swarm exec SERVICE cat PATH > FILE`"
-        raise ClientError(f"{target} is in memory, where the engine cannot copy from", remedy=remedy)
+        raise ClientError(f"{target} is in memory (tmpfs), and Docker cannot copy files out of it", remedy=remedy)
     in_memory = [it for it, kind in mounts.items() if kind == _TMPFS and it not in _OF_THE_SYSTEM]
     lacking = [it for it in in_memory if it.is_relative_to(root) and not _is_project_folder(mounts, it)]
     return [f"{it} is in memory, so the copy lacks its files" for it in lacking]

@@ -44,29 +44,37 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_services(parser)
     add = partial(parser.add_argument, action="store_true")
     add("--dry-run", help="print the plan and change nothing")
-    add("--no-deps", help="leave what the named services depend on as it is, even if the files change it")
+    add("--no-deps", help="do not update the dependencies of the named services, even if they have changed")
     _add_build_options(parser)
-    add("--pull", help="use the newest build of each tag, also for base images")
-    add("--prune", "--remove-orphans", help="remove services that the files lack")
-    add("--no-registry-auth", help="do not give your Docker logins to the cluster")
-    add("--take-over", help="deploy although the stack is another project's, or its data another stack's")
+    add("--pull", help="pull the newest image of each tag, also for base images")
+    add("--prune", "--remove-orphans", help="remove services that are no longer in the compose files")
+    add("--no-registry-auth", help="do not send your registry credentials to the cluster")
+    add("--take-over", help="deploy even if the stack belongs to another project, or its data to another stack")
     add("--allow-empty", help="let variables and files that are empty or missing here replace deployed ones")
-    add("--allow-older", help="deploy although the commit does not contain the one that runs")
+    add("--allow-older", help="deploy even if your git history does not contain the deployed commit")
     add("--allow-database-change", help="let PostgreSQL start empty, or on the data of another major version")
-    add("--allow-local", help="let values and files that only this checkout has replace another machine's")
+    add(
+        "--allow-local",
+        help="let values and files that only this checkout has replace those deployed from another machine",
+    )
     add_drop_writes(parser)
     for side in ("task", "project"):
         summary = f"if a task and the project have both changed this file or folder, keep the {side}'s version"
         parser.add_argument(f"--keep-{side}", action="append", default=[], metavar="PATH", help=summary)
     add_timeout(parser)
     add_json(parser)
-    parser.set_defaults(interrupted="Updates that have begun go on; run the command again to finish the deployment.")
+    parser.set_defaults(
+        interrupted="Updates that have started continue in the cluster; run the command again to finish the deployment."
+    )
 
 
 def _add_build_options(parser: argparse.ArgumentParser) -> None:
     either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
     either("--build", help="build images even if their files have not changed")
-    either("--no-build", help="send the images that this machine's engine has under the services' image names")
+    either(
+        "--no-build",
+        help="do not build; upload the images with the services' image names from this machine's Docker Engine",
+    )
     parser.add_argument(
         "--builder",
         metavar="local|HOST",
@@ -82,7 +90,7 @@ def _add_build_options(parser: argparse.ArgumentParser) -> None:
 def deploy(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Build and deploy a Compose project, and wait until it runs.
 
-    With names, it changes only those services. It refuses if one that they depend on would change too.
+    If you name services, only those are deployed. The command fails if one of their dependencies would change too.
     """
     session.fails_over = True
     building = Building(lambda: session.manager, output, options.builder, options.no_build, options.platform)

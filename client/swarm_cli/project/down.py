@@ -34,8 +34,8 @@ def add_commands(commands: Commands) -> None:
     add = partial(parser.add_argument, action="store_true")
     add("--dry-run", help="print the plan and change nothing")
     add("--forget", help="also delete the logs, and the history with the old secrets in it")
-    add("--remove-orphans", help="the default")
-    add("-y", "--yes", help="do not ask, not even about data that is outside of the volumes")
+    add("--remove-orphans", help="already the default; accepted for compatibility")
+    add("-y", "--yes", help="do not ask for confirmation, even if data outside of named volumes will be lost")
     add("-v", "--volumes", help=argparse.SUPPRESS)
     add_timeout(parser)
     parser.set_defaults(interrupted="Run the command again to remove the rest.")
@@ -45,7 +45,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Remove the project's services, networks, secrets and configs, and wait until its tasks have ended.
 
     Volumes, backups, variables, logs and the history stay. `swarm deploy` or `swarm rollback` brings the project back.
-    It fails if -p names a stack that the cluster has no trace of. With --forget, that is only a warning.
+    The command fails if -p names a stack that the cluster does not know. With --forget, that is only a warning.
     """
     if options.volumes:
         raise ClientError("`down` never deletes data; afterwards, delete each volume with `swarm volume rm`")
@@ -66,12 +66,14 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         entries = counted(len(state.history), "entry", "entries")
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
     if options.forget and state.level >= logs.LEVEL:
-        plan.notes.append("The logs are deleted; a host that is down does that when it returns.")
+        plan.notes.append("The logs are deleted; a host that is down deletes its logs when it returns.")
     plan.notes += [
         f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
     ]
     if not named and not options.forget and read_maintenance(stack.client, stack.name)["Enabled"]:
-        plan.notes.append("Visitors get 404 instead of the maintenance page. The next deployment shows it again.")
+        plan.notes.append(
+            "Visitors get 404 instead of the maintenance page. The next deployment shows the maintenance page again."
+        )
     if not named and list_variables(stack.client, stack.name):
         plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
@@ -87,7 +89,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     output.confirm("Remove it anyway?", options.yes or not losses)
     is_final = options.forget or (leaving and not any(entry["Kept"] for entry in state.history))
     if is_final and not losses:
-        ask_on_terminal("No rollback can undo this. Go on?", options.yes)
+        ask_on_terminal("No rollback can undo this. Continue?", options.yes)
     with changing.recorded("removed", **limited_to({}, only)) if leaving else contextlib.nullcontext():
         changing.apply(plan)
     if options.forget and state.level >= history.LEVEL:

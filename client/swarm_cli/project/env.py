@@ -41,25 +41,33 @@ def add_commands(commands: Commands) -> None:
     verbs = add_group(commands, "env", "keep the project's variables in the cluster")
     setting = add_verb(verbs, "set", set_variables, "store variables")
     setting.add_argument(
-        "entries", metavar="NAME[=VALUE]", nargs="+", help="without a value, ask for it or read a pipe"
+        "entries",
+        metavar="NAME[=VALUE]",
+        nargs="+",
+        help="with NAME alone, the value is read from a prompt or standard input",
     )
     importing = add_verb(verbs, "import", import_variables, "store the variables of an env file")
     source = importing.add_mutually_exclusive_group(required=True)
     source.add_argument("file", metavar="FILE", nargs="?", help="an env file; - is standard input")
     source.add_argument("--from", dest="source", metavar="STACK", help="copy the variables of another stack")
-    importing.add_argument("--raw", action="store_true", help="quotes, $ and # are parts of the values")
+    importing.add_argument("--raw", action="store_true", help="read values literally, including quotes, $ and #")
     for parser in (setting, importing):
         parser.add_argument("--force", action="store_true", help="replace values that came from another file")
-        parser.add_argument("--for", dest="target", metavar="ENV_FILE", help="the env_file that they stand in for")
+        parser.add_argument(
+            "--for",
+            dest="target",
+            metavar="ENV_FILE",
+            help="use the variables in place of this env_file of the compose file",
+        )
         parser.add_argument("--allow-empty", action="store_true", help="accept an empty value")
     listing = add_verb(verbs, "ls", list_names, "list the stored variables, without their values")
-    listing.add_argument("--all", dest="is_all", action="store_true", help="those of all stacks")
+    listing.add_argument("--all", dest="is_all", action="store_true", help="list the variables of all stacks")
     add_format(listing)
     removing = add_verb(verbs, "rm", remove_variables, "delete stored variables")
     removing.add_argument("names", metavar="NAME", nargs="*", help="the variables")
     history = add_verb(verbs, "history", list_history, "list who changed which variable, and when")
     add_format(history)
-    restoring = add_verb(verbs, "restore", restore_variables, "bring back earlier values")
+    restoring = add_verb(verbs, "restore", restore_variables, "restore earlier values")
     restoring.add_argument("--change", type=positive, metavar="N", help="the change to undo (default: the last)")
     purging = add_verb(verbs, "purge", purge_history, "delete earlier values, such as a leaked password")
     for parser in (history, restoring, purging):
@@ -68,14 +76,14 @@ def add_commands(commands: Commands) -> None:
         parser.add_argument("--all", dest="is_all", action="store_true", help="all variables of the stack")
     for parser in (setting, importing, removing, restoring, purging):
         add_yes(parser)
-        parser.add_argument("--dry-run", action="store_true", help="print the changes and make none")
+        parser.add_argument("--dry-run", action="store_true", help="print the changes without applying them")
 
 
 def set_variables(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Store variables for the project's stack. The next deployment uses them.
 
-    A NAME alone takes its value from a prompt, or else every byte of standard input. Use that for passwords: a command
-    line stays in the shell's history.
+    With NAME alone, the value is read from a prompt, or unchanged from standard input.
+    Use that form for passwords, because a command line stays in the shell's history.
     """
     entries = [entry.partition("=") for entry in options.entries]
     asked = [name for name, sign, _value in entries if not sign]
@@ -122,10 +130,10 @@ def _prompt(name: str) -> str:
 def import_variables(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Store the variables of an env file, as Compose reads them. Other stored variables stay.
 
-    They also stand in for that file, where a service names it under env_file.
+    If a service lists that file under env_file, the stored variables are used in place of the file.
     """
     if options.source and (options.raw or options.target):
-        raise ClientError("--raw and --for are about a file, so they do not go with --from")
+        raise ClientError("--raw and --for apply only to a file, so they cannot be combined with --from")
     wanted = {} if options.source else _from_file(options, output)
     stack = Stack(session)
     wanted = wanted or read_variables(stack.client, options.source)
@@ -184,7 +192,7 @@ def list_names(session: Session, output: Output, is_all: bool, form: str) -> Non
 
 
 def remove_variables(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """Delete stored variables. Running services keep their values, and `swarm env restore` undoes it."""
+    """Delete stored variables. Running services keep their values, and `swarm env restore` undoes the deletion."""
     if bool(options.names) == options.is_all:
         raise ClientError("name the variables, or give --all")
     stack = Stack(session)
@@ -201,7 +209,7 @@ def _format_time(text: str) -> str:
 
 
 def list_history(session: Session, output: Output, names: list[str], form: str) -> None:
-    """List the last ten changes of each variable, oldest first. It shows no value."""
+    """List the last ten changes of each variable, oldest first. Values are not shown."""
     stack = Stack(session)
     records = variable_history.select_records(variable_history.read_history(stack.client, stack.name), names)
     if not records:
@@ -238,7 +246,7 @@ def restore_variables(session: Session, options: argparse.Namespace, output: Out
 
 
 def purge_history(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """Delete the earlier values of variables for good. The current values stay, so replace a leaked one first."""
+    """Permanently delete earlier values of variables. Current values stay, so replace a leaked value first."""
     if bool(options.names) == options.is_all:
         raise ClientError("name the variables, or give --all")
     stack = Stack(session)
@@ -253,7 +261,7 @@ def purge_history(session: Session, options: argparse.Namespace, output: Output)
     elif options.dry_run:
         output.line(f"This would delete {subject}. Nothing was changed.")
     else:
-        ask_on_terminal(f"Delete {subject} for good?", options.yes)
+        ask_on_terminal(f"Delete {subject} permanently?", options.yes)
         variable_history.purge_values(stack.client, stack.name, names)
         output.line(f"Deleted {subject}.")
         output.line("The current values stay. Services, kept deployments and state backups keep their own copies.")
@@ -274,7 +282,7 @@ def _store(session: Session, stack: Stack, present: Variables, changes: Changes,
     has_way_back = bool(losses) and level_of(stack.client) >= variable_history.LEVEL
     if losses and not has_asked:
         caution = "" if has_way_back else " The cluster keeps no earlier values until all hosts are upgraded."
-        ask_on_terminal(f"This {losses} in {stack}.{caution} Go on?", options.yes)
+        ask_on_terminal(f"This {losses} in {stack}.{caution} Continue?", options.yes)
     apply_changes(stack.client, stack.name, changes, this_user(), options.dry_run)
     lines = [f"{'+' if name in changes.added else '~'} {name}" for name in changes.written]
     lines += [f"- {name}" for name in changes.removed]

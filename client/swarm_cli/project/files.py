@@ -39,7 +39,7 @@ def read_file(options: argparse.Namespace, path: str) -> bytes:
 def _request(options: argparse.Namespace, findings: Findings, recall: Recall | None = None) -> Request:
     check_project_name(options.project_name or "")
     if sum(not _STDIN.isdisjoint(paths) for paths in (options.files, *([it] for it in options.env_files))) > 1:
-        raise ComposeError("standard input can be only one of the files")
+        raise ComposeError("only one of the files can be read from standard input")
     folder = _absolute(options.project_directory) if options.project_directory else ""
     files = [_absolute(path) for path in options.files]
     if "-" in options.files:
@@ -92,7 +92,7 @@ def find_stack(options: argparse.Namespace) -> tuple[str, str]:
         request = _request(options, Findings())
         if name := outline(request)[0]:
             return name, request.folder
-        raise ComposeError("the folder's name gives no name for the stack")
+        raise ComposeError("cannot derive a stack name from the folder's name")
     except ComposeError as error:
         raise ComposeError(f"{error}\nOr name the stack with --project-name.") from None
 

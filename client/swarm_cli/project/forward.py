@@ -37,7 +37,9 @@ def mapping(text: str) -> Mapping:
     local, colon, remote = text.removesuffix("/tcp").rpartition(":")
     numbers = [(local or "0") if colon else remote, remote]
     if not all(it.isascii() and it.isdecimal() and int(it) < 2**16 for it in numbers) or not int(remote):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a TCP port; write 5432, or 15432:5432 for another one here")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a TCP port; write 5432, or 15432:5432 to use another local port"
+        )
     return Mapping(*map(int, numbers))
 
 
@@ -50,11 +52,11 @@ def ipv4_address(text: str) -> str:
 
 
 def add_commands(commands: Commands) -> None:
-    add = add_verb(commands, "forward", forward, "bring a service's port to this machine").add_argument
+    add = add_verb(commands, "forward", forward, "forward a service's port to this machine").add_argument
     add("--index", type=positive, help="the number of the replica (default: the first)")
     add("--address", type=ipv4_address, default=LOOPBACK, help=f"listen on this address (default: {LOOPBACK})")
-    add("service", metavar="SERVICE", help="its name in the compose file")
-    add("mappings", metavar="[LOCAL:]PORT", type=mapping, nargs="+", help="a TCP port; :PORT takes any free one here")
+    add("service", metavar="SERVICE", help="the service's name in the compose file")
+    add("mappings", metavar="[LOCAL:]PORT", type=mapping, nargs="+", help="a TCP port; :PORT chooses a free local port")
 
 
 def forward(session: Session, options: argparse.Namespace, output: Output) -> None:
@@ -65,7 +67,7 @@ def forward(session: Session, options: argparse.Namespace, output: Output) -> No
     """
     chosen = [it.local for it in options.mappings if it.local]
     if twice := [port for port in chosen if chosen.count(port) > 1]:
-        raise ClientError(f"port {twice[0]} of this machine is named twice; write :PORT for a free one")
+        raise ClientError(f"port {twice[0]} of this machine is named twice; write :PORT to use a free local port")
     with contextlib.ExitStack() as resources:
         selector = resources.enter_context(selectors.DefaultSelector())
         listeners = [resources.enter_context(_listen(options.address, it)) for it in options.mappings]
@@ -73,7 +75,7 @@ def forward(session: Session, options: argparse.Namespace, output: Output) -> No
         for wanted in options.mappings:
             replica.connect(wanted.remote).close()
         if not ipaddress.ip_address(options.address).is_loopback:
-            output.warn([f"everyone who reaches {options.address} reaches the task's ports"])
+            output.warn([f"anyone who can connect to {options.address} can connect to the task's ports"])
         for listener, wanted in zip(listeners, options.mappings, strict=True):
             selector.register(listener, selectors.EVENT_READ, wanted.remote)
             output.line(f"{options.address}:{listener.getsockname()[1]} leads to port {wanted.remote}")
@@ -92,11 +94,15 @@ def _listen(address: str, wanted: Mapping) -> socket.socket:
     client of `localhost` could take that server for the task."""
     try:
         if wanted.local and any(_answers(host, wanted.local) for host in (LOOPBACK, "::1")):
-            raise OSError(errno.EADDRINUSE, "another program has it")
+            raise OSError(errno.EADDRINUSE, "another program is using the port")
         listener = socket.create_server((address, wanted.local))
     except OSError as error:
         reason = error.strerror.partition(" (while")[0].lower() if error.strerror else error
-        advice = "check --address" if error.errno == errno.EADDRNOTAVAIL else f"write :{wanted.remote} for a free one"
+        advice = (
+            "check --address"
+            if error.errno == errno.EADDRNOTAVAIL
+            else f"write :{wanted.remote} to use a free local port"
+        )
         raise ClientError(f"cannot listen on port {wanted.local} of {address}: {reason}; {advice}") from None
     listener.setblocking(False)
     return listener

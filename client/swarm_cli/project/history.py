@@ -21,7 +21,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def history(session: Session, output: Output, form: str) -> None:
-    """List the deployments, oldest first. `swarm rollback` can restore those that are kept."""
+    """List the deployments, oldest first. `swarm rollback` can restore the deployments marked as KEPT."""
     stack = Stack(session)
     stack.require_level("history")
     entries = read_history(stack.client, stack.name, LEVEL)

@@ -23,14 +23,16 @@ def add_commands(commands: Commands) -> None:
     verbs = add_group(commands, "job", "list the runs of the project's jobs, or start one")
     listing = add_verb(verbs, "ls", list_runs, "list the last runs")
     add_services(listing)
-    listing.add_argument("-a", "--all", dest="is_all", action="store_true", help="also older runs that succeeded")
+    listing.add_argument("-a", "--all", dest="is_all", action="store_true", help="also list older runs that succeeded")
     add_format(listing)
     running = add_verb(verbs, "run", run_job, "run a job now")
-    running.add_argument("service", metavar="SERVICE", help="its name in the compose file")
+    running.add_argument("service", metavar="SERVICE", help="the service's name in the compose file")
     running.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
-    running.add_argument("--replace", action="store_true", help="end a run that is still active")
-    running.add_argument("--timeout", type=positive, metavar="SECONDS", help="wait this long (default: until it ends)")
-    running.set_defaults(interrupted="A run that has begun goes on; see `swarm job ls`.")
+    running.add_argument("--replace", action="store_true", help="first stop a run that is still active")
+    running.add_argument(
+        "--timeout", type=positive, metavar="SECONDS", help="maximum time to wait (default: until the run ends)"
+    )
+    running.set_defaults(interrupted="A run that has started continues in the cluster; see `swarm job ls`.")
 
 
 def list_runs(session: Session, output: Output, services: list[str], is_all: bool, form: str) -> None:
@@ -45,7 +47,7 @@ def list_runs(session: Session, output: Output, services: list[str], is_all: boo
     except (ApiError, NoAnswer):
         raise
     except ClientError as error:
-        raise ClientError(error.reason, remedy="`swarm explain JOB` has the runs of a removed job") from None
+        raise ClientError(error.reason, remedy="`swarm explain JOB` lists the runs of a removed job") from None
     found = [{"Service": stack.short(it), **jobs.read_runs(stack.client, it["ID"])} for it in chosen]
     for job in found:
         job["Runs"] = job.pop("FormerRuns") + job["Runs"]
@@ -74,7 +76,7 @@ def _make_cells(run: Json) -> tuple[object, ...]:
 
 
 def run_job(session: Session, output: Output, service: str, detach: bool, replace: bool, timeout: int | None) -> None:
-    """Run a job as it is deployed, wait for its end, and print its last lines. Its schedule stays.
+    """Run a job as it is deployed, wait until it finishes, and print its last log lines. Its schedule is unchanged.
 
     The exit code is 0 if the run has succeeded, and 1 otherwise.
     """
@@ -82,7 +84,7 @@ def run_job(session: Session, output: Output, service: str, detach: bool, replac
     jobs.require_level(stack.client)
     name = stack.services([service])[0]["Spec"]["Name"]
     if not replace:
-        jobs.require_idle(stack.client, name, "wait for its end, or end it with --replace")
+        jobs.require_idle(stack.client, name, "wait until the run finishes, or stop it with --replace")
     number = jobs.start_run(stack.client, name, replace=replace)
     output.line(f"Started run {number} of {service} in {stack}")
     if detach:

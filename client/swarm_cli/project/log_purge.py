@@ -20,7 +20,7 @@ def purge_stack(session: Session, stack: Stack, has_consent: bool) -> None:
     caller.require_administrator(stack.client, "`swarm logs --purge`")
     if not Search(stack.client, stack.name, tail=0).services:
         check_name(session, stack)
-    output.line(f"This deletes all logs of {stack}, also those of running tasks. There is no way back.")
+    output.line(f"This deletes all logs of {stack}, also those of running tasks. It cannot be undone.")
     output.confirm("Delete them?", has_consent)
     confirmation = purge_logs(stack.client, stack.name)
     waiting = {notice.host: notice.text for notice in confirmation.notices if notice.kind != GAP}

@@ -41,12 +41,19 @@ def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "logs", logs, "print or search the output of the project's tasks")
     add_services(parser)
     parser.add_argument("-f", "--follow", action="store_true", help="keep printing, also for new tasks")
-    parser.add_argument("-n", "--tail", type=_tail, default="all", metavar="LINES", help="of each task (default: all)")
+    parser.add_argument(
+        "-n",
+        "--tail",
+        type=_tail,
+        default="all",
+        metavar="LINES",
+        help="print only the last LINES lines of each task (default: all)",
+    )
     parser.add_argument("-t", "--timestamps", action="store_true", help="print each line's time")
     for flag in ("--since", "--until"):
         parser.add_argument(flag, type=_time, default=0, metavar="TIME", help="an age or a time: 10m, 2026-01-31T14:00")
     parser.add_argument("--index", type=positive, help="only this replica")
-    parser.add_argument("--task", type=_parse_task, metavar="ID", help="only this task, such as one run")
+    parser.add_argument("--task", type=_parse_task, metavar="ID", help="only this task, such as one run of a job")
     parser.add_argument("--grep", type=_parse_pattern, metavar="PATTERN", help="only lines that match, as in grep -P")
     parser.add_argument("--requests", action="store_true", help="print failed and slow web requests instead")
     parser.add_argument("--purge", action="store_true", help="delete the stack's logs on all hosts")
@@ -201,9 +208,10 @@ class _Reader:
 
 
 def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """Print the output of the project's tasks in the order of time, also of ended tasks and removed services.
+    """Print the output of the project's tasks in chronological order, including ended tasks and removed services.
 
-    Each host keeps its logs for seven days, and searches them itself. Missing hosts and lost lines are named.
+    Each host keeps its logs for seven days, and searches them itself.
+    The command reports unreachable hosts and gaps in the logs.
     """
     _check_options(options)
     stack = Stack(session)
@@ -250,7 +258,9 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
 
 def _check_options(options: argparse.Namespace) -> None:
     if options.requests and options.follow:
-        raise ClientError("--requests cannot be followed", remedy="leave out --follow, and add --since 5m")
+        raise ClientError(
+            "--requests cannot be combined with --follow", remedy="leave out --follow, and add --since 5m"
+        )
     if 0 < options.until < options.since:
         raise ClientError("--until is earlier than --since", remedy="for ages, write --since 3d --until 2d")
     choices = options.services, options.since, options.until, options.grep, options.index, options.task

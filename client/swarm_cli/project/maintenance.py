@@ -23,7 +23,9 @@ from .stack import Stack, age
 def add_commands(commands: Commands) -> None:
     verbs = add_group(commands, "maintenance", "show visitors a maintenance page")
     starting = add_verb(verbs, "on", turn_on, "answer the project's visitors with status 503")
-    starting.add_argument("--allow", action="append", metavar="ADDRESS", help="let this IP address or subnet through")
+    starting.add_argument(
+        "--allow", action="append", metavar="ADDRESS", help="let this IP address or subnet bypass the maintenance page"
+    )
     starting.add_argument("--page", dest="file", metavar="FILE", help="your own HTML page; - is standard input")
     starting.add_argument(
         "--retry-after",
@@ -32,9 +34,9 @@ def add_commands(commands: Commands) -> None:
         metavar="SECONDS",
         help=f"when clients should try again (default: {maintenance.RETRY_AFTER})",
     )
-    ending = add_verb(verbs, "off", turn_off, "let all visitors through again")
+    ending = add_verb(verbs, "off", turn_off, "stop showing the maintenance page")
     for parser in (starting, ending):
-        summary = "wait this long for the routers (default: 60)"
+        summary = "maximum time to wait for the routers (default: 60)"
         parser.add_argument("--timeout", type=positive, default=60, metavar="SECONDS", help=summary)
         parser.set_defaults(interrupted="`swarm maintenance status` shows whether the change is stored.")
     add_format(add_verb(verbs, "status", show_status, "show whether maintenance is on"), "text")
@@ -43,8 +45,8 @@ def add_commands(commands: Commands) -> None:
 def turn_on(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Answer the visitors of all the project's routes with status 503, and wait until the routers do so.
 
-    No task restarts. Maintenance lasts until `swarm maintenance off`, also through deployments. A second call replaces
-    all settings. Repeat --allow for more addresses; the routes' guards still apply to them.
+    No task restarts. Maintenance lasts until `swarm maintenance off`, even across deployments. A second call replaces
+    all settings. Repeat --allow for more addresses; the routes' access restrictions still apply to these addresses.
     """
     settings = maintenance.build_settings(options.allow or [], options.retry_after, _read_page(options))
     stack = Stack(session)
@@ -52,7 +54,7 @@ def turn_on(session: Session, options: argparse.Namespace, output: Output) -> No
     state = maintenance.start_maintenance(stack.client, stack.name, settings, this_user())
     _print_state(stack, state, _await_routers(stack, options.timeout, output), output)
     if dropped := [subnet for subnet in earlier["Allow"] if subnet not in state["Settings"]["Allow"]]:
-        output.warn([f"no longer let through: {', '.join(dropped)}"])
+        output.warn([f"these addresses no longer bypass the maintenance page: {', '.join(dropped)}"])
     if earlier["Page"] and not settings["Page"]:
         output.warn(["the built-in page has replaced your own; to get yours back, add --page"])
 
@@ -66,14 +68,17 @@ def turn_off(session: Session, options: argparse.Namespace, output: Output) -> N
 
 
 def show_status(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """Show whether the project is in maintenance, since when, and who is let through."""
+    """Show whether the project is in maintenance, since when, and which addresses bypass the maintenance page."""
     stack = Stack(session)
     state, listed = _read_state(session, stack), route_list(stack.client)
     if options.form == "json":
         output.json({"Stack": stack.name, **state})
     else:
         _print_state(stack, state, listed, output)
-    output.warn(f"router {it} may not have this state" for it in maintenance.list_lagging_routers(listed["Routers"]))
+    output.warn(
+        f"router {it} may not have applied this maintenance setting"
+        for it in maintenance.list_lagging_routers(listed["Routers"])
+    )
 
 
 def _read_page(options: argparse.Namespace) -> str:

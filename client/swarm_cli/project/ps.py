@@ -22,7 +22,7 @@ _STATES = {"running": ("running",), "exited": ("complete", "failed", "shutdown",
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "ps", ps, "list the project's tasks on all hosts")
     add_services(parser)
-    parser.add_argument("-a", "--all", dest="replaced", action="store_true", help="also tasks that were replaced")
+    parser.add_argument("-a", "--all", dest="replaced", action="store_true", help="also list tasks that were replaced")
     parser.add_argument("-q", "--quiet", action="store_true", help="print only the ids")
     parser.add_argument("--services", dest="only_services", action="store_true", help="print only the services")
     parser.add_argument("--status", choices=_STATES, help="only tasks in this state")
@@ -32,7 +32,7 @@ def add_commands(commands: Commands) -> None:
 def ps(session: Session, options: argparse.Namespace, output: Output) -> None:
     """List the project's tasks. A replica that does not run stays in the list, with its last error.
 
-    The column CAUSE says why a task has ended, or why the one before it has failed.
+    The column CAUSE says why a task has ended, or why the replica's previous task has failed.
     """
     stack = Stack(session)
     services = stack.services(options.services, runs=True)

@@ -17,8 +17,8 @@ def add_commands(commands: Commands) -> None:
     add_services(parser)
     add_timeout(parser)
     add_drop_writes(parser)
-    parser.add_argument("--no-deps", action="store_true", help="the default")
-    parser.set_defaults(interrupted="Restarts that have begun go on.")
+    parser.add_argument("--no-deps", action="store_true", help="already the default; accepted for compatibility")
+    parser.set_defaults(interrupted="Restarts that have started continue in the cluster.")
 
 
 def restart(session: Session, output: Output, services: list[str], drop_writes: bool) -> None:
@@ -31,11 +31,11 @@ def restart(session: Session, output: Output, services: list[str], drop_writes: 
     names = [it["Spec"]["Name"] for it in stack.services(services)]
     plan = plan_restart(changing.state, names if services else [])
     if not plan.changes:
-        raise ClientError(f"{stack} has only jobs; name those that should run again")
+        raise ClientError(f"{stack} has only jobs; name the jobs that should run again")
     chosen = [changing.state.services[change.name] for change in plan.services.values()]
     stopped = stack.stopped(chosen)
     if stopped and (services or all(stack.stopped([it]) for it in chosen)):
-        raise ClientError(f"a restart starts nothing, and {stopped[0]}")
+        raise ClientError(f"a restart does not start stopped services, and {stopped[0]}")
     output.warn(stopped)
     if refusals := changing.check_writes(plan, drop_writes):
         raise ClientError("\n".join([*refusals, "nothing was changed"]))

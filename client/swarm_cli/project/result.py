@@ -17,7 +17,7 @@ from swarm_client.project.plan_text import changed_variables
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:
-    summary = "print the plan, the result and the URLs as JSON, and all else on standard error"
+    summary = "print the plan, the result and the URLs as JSON, and all other output on standard error"
     parser.add_argument("--json", action="store_true", help=summary)
 
 

@@ -40,17 +40,26 @@ from .stack import Stack
 
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "rollback", rollback, "restore an earlier deployment")
-    parser.add_argument("number", metavar="N", nargs="?", type=positive, help="its number in `swarm history`")
+    parser.add_argument(
+        "number", metavar="N", nargs="?", type=positive, help="the deployment's number in `swarm history`"
+    )
     add = partial(parser.add_argument, action="store_true")
-    add("-y", "--yes", help="do not ask")
+    add("-y", "--yes", help="do not ask for confirmation")
     add("--dry-run", help="print the plan and change nothing")
-    add("--no-registry-auth", help="do not give your Docker logins to services that come back")
-    add("--allow-older", help="also bring back replaced secrets and stored values, and drop newer guards")
+    add("--no-registry-auth", help="do not send your registry credentials for the restored services")
+    add(
+        "--allow-older",
+        help="roll back even if that restores replaced secrets or stored variables, "
+        "or removes newer access restrictions",
+    )
     add("--allow-database-change", help="let PostgreSQL start empty, or on the data of another major version")
     add_drop_writes(parser)
     add_timeout(parser)
     add_json(parser)
-    parser.set_defaults(interrupted="Updates that have begun go on; run `swarm rollback N` with the same N to finish.")
+    parser.set_defaults(
+        interrupted="Updates that have started continue in the cluster; "
+        "run `swarm rollback N` with the same N to finish."
+    )
 
 
 def rollback(session: Session, options: argparse.Namespace, output: Output) -> None:
@@ -128,7 +137,7 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
 
     needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
     for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
-        yield f"no host has {image}, and no registry gives it; log in to its registry, or deploy that commit again"
+        yield f"no host has {image}, and it cannot be pulled; log in to its registry, or deploy that commit again"
 
 
 def _needs_logins(plan: Plan) -> bool:

@@ -30,11 +30,21 @@ _ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned")
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "run", run, "run a command in a new task of a service")
     add = parser.add_argument
-    add("--entrypoint", type=shlex.split, metavar="COMMAND", help="instead of the service's")
-    add("--share-volumes", action="store_true", help="write to managed volumes beside the service's task")
-    add("--rm", "--no-deps", action="store_true", help="the default")
+    add("--entrypoint", type=shlex.split, metavar="COMMAND", help="override the service's entrypoint")
+    add(
+        "--share-volumes",
+        action="store_true",
+        help="allow writes to managed volumes while the service's own task uses them",
+    )
+    add("--rm", "--no-deps", action="store_true", help="already the default; accepted for compatibility")
     add("-p", "--publish", type=_no_ports, help=argparse.SUPPRESS)
-    add("--timeout", type=positive, default=300, metavar="SECONDS", help="wait this long for its start (default: 300)")
+    add(
+        "--timeout",
+        type=positive,
+        default=300,
+        metavar="SECONDS",
+        help="maximum time to wait for the task to start (default: 300)",
+    )
     attach.add_arguments(parser)
 
 
@@ -45,7 +55,7 @@ def _no_ports(_text: str) -> None:
 def run(session: Session, options: argparse.Namespace, output: Output) -> int:
     """Run a command with the deployed image, variables, secrets, networks and volumes of a service.
 
-    The task gets no traffic, and is removed afterwards. The exit code is the command's.
+    The task gets no traffic, and is removed afterwards. `swarm run` exits with the command's exit code.
     """
     request, stack = _request(options), Stack(session)
     stack.require_level("run")
@@ -137,4 +147,4 @@ class _Job:
             self.client.delete(f"/services/{self.id}")
         except ClientError as error:
             if error.status != 404:
-                self.output.warn(["cannot remove the task now; the cluster does so in a minute"])
+                self.output.warn(["cannot remove the task now; the cluster will remove it in a minute"])

@@ -13,10 +13,18 @@ from .scaling import Scaling
 
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "scale", scale, "set the replicas of services")
-    parser.add_argument("counts", metavar="SERVICE=N", nargs="+", type=_count, help="a name in the compose file")
+    parser.add_argument(
+        "counts",
+        metavar="SERVICE=N",
+        nargs="+",
+        type=_count,
+        help="a service's name in the compose file, and its number of replicas",
+    )
     add_timeout(parser)
     add_drop_writes(parser)
-    parser.set_defaults(interrupted="Changes that have begun go on; run the command again to finish.")
+    parser.set_defaults(
+        interrupted="Changes that have started continue in the cluster; run the command again to finish."
+    )
 
 
 def _count(text: str) -> tuple[str, int]:
@@ -29,10 +37,10 @@ def _count(text: str) -> tuple[str, int]:
 def scale(session: Session, counts: list[tuple[str, int]], drop_writes: bool) -> None:
     """Set the replicas of services, and wait until they run.
 
-    A rollback or their next deployment sets them back. To keep them, write deploy.replicas in the compose file.
+    A rollback or the next deployment resets the number. To keep it, set deploy.replicas in the compose file.
     """
     scaling = Scaling(session)
     wanted = {scaling.named([name])[0]: count for name, count in counts}
     if len(wanted) < len(counts):
-        raise ClientError("a service is named twice; give each one number")
+        raise ClientError("a service is named twice; give only one number for each service")
     scaling.run("Scaling", wanted, drop_writes)

@@ -91,7 +91,7 @@ class Scaling:
         refusals = (
             plan.refusals
             or self._changing.check_writes(plan, drop_writes)
-            or [f"{text}. To go on without it, add --drop-writes." for text in losses if not drop_writes]
+            or [f"{text}. To discard that data, add --drop-writes." for text in losses if not drop_writes]
         )
         if not refusals and any(change.after["replicas"] for change in plan.services.values()):  # a broken one may stop
             refusals = refusals_of(self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
@@ -113,7 +113,7 @@ class Scaling:
             down = {it["ID"] for it in self.stack.client.get("/nodes") if read(it, "Status.State") == "down"}
             if all(task.get("NodeID") in down for task in ending):
                 self._output.warn(
-                    [f"tasks of {short} may still run on {hosts}, which is down; they end when it is back"]
+                    [f"tasks of {short} may still run on {hosts}, which is down; they stop when the host returns"]
                 )
                 return False
             if waited >= PATIENCE and not is_told:

@@ -15,12 +15,16 @@ def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "start", start, "start the project's stopped services")
     add_services(parser)
     add_timeout(parser)
-    parser.add_argument("--allow-mix", action="store_true", help="start although only some volumes were restored")
+    parser.add_argument(
+        "--allow-mix",
+        action="store_true",
+        help="start even if only some of the volumes that are backed up together were restored",
+    )
     parser.set_defaults(interrupted="Run the command again to start the rest.")
 
 
 def start(session: Session, output: Output, services: list[str], allow_mix: bool = False) -> None:
-    """Give stopped services, and those that they depend on, the replicas of the last deployment. Wait until they run.
+    """Start stopped services and their dependencies with the last deployed number of replicas. Wait until they run.
 
     It does not read changed files; `swarm deploy` does.
     """
@@ -28,10 +32,11 @@ def start(session: Session, output: Output, services: list[str], allow_mix: bool
     named = scaling.named(services)
     counts = counts_to_start(scaling.state, named, scaling.deployed)
     for short in (it for it in named if it not in counts):
-        raise ClientError(f"{short} is global or a job, so it is never stopped; `swarm restart {short}` runs it anew")
+        raise ClientError(f"{short} is global or a job, so it is never stopped; `swarm restart {short}` runs it again")
     unknown = sorted(short for short, count in counts.items() if not count)
     advice = [
-        f"the last deployment has no replicas of {short}; if the project still has it, use `swarm scale {short}=1`"
+        f"the last deployment has no replicas of {short}; if the project still has this service, "
+        f"use `swarm scale {short}=1`"
         for short in unknown
     ]
     if unknown and (named or not scaling.deployed):

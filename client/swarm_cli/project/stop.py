@@ -14,7 +14,7 @@ from .scaling import Scaling
 
 
 def add_commands(commands: Commands) -> None:
-    parser = add_verb(commands, "stop", stop, "end the tasks of the project's services")
+    parser = add_verb(commands, "stop", stop, "stop the tasks of the project's services")
     add_services(parser)
     add_timeout(parser)
     add_drop_writes(parser)
@@ -22,9 +22,9 @@ def add_commands(commands: Commands) -> None:
 
 
 def stop(session: Session, output: Output, services: list[str], drop_writes: bool) -> None:
-    """Scale services to 0, each before what it depends on, and wait until their tasks have ended.
+    """Scale services to 0, in reverse dependency order, and wait until their tasks have ended.
 
-    Volumes stay, but the containers do not. `swarm start` or the next deployment starts new ones.
+    Volumes stay, but the containers are removed. `swarm start` or the next deployment starts new containers.
     """
     scaling = Scaling(session)
     state = scaling.state
@@ -35,9 +35,10 @@ def stop(session: Session, output: Output, services: list[str], drop_writes: boo
     unable = [short for short in chosen if replicas_of(state.spec(short)) is None]
     if unable and not services and (able := [short for short in chosen if short not in unable]):
         raise ClientError(
-            f"global services and jobs cannot be stopped, so nothing was changed. To let {', '.join(unable)} run on, "
+            "global services and jobs cannot be stopped, so nothing was changed. "
+            f"To leave {', '.join(unable)} running, "
             f"use `swarm stop {' '.join(able)}`. Or first use `swarm down {' '.join(unable)}`."
         )
     scaling.run("Stopping", dict.fromkeys(chosen, 0), drop_writes)
     runs = [scaling.stack.short(it) for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
-    output.warn(f"{name}, a command of `swarm run`, goes on; `swarm down {name}` ends it" for name in runs)
+    output.warn(f"{name}, a command of `swarm run`, is still running; `swarm down {name}` stops it" for name in runs)

@@ -12,8 +12,8 @@ from . import deploy
 
 _WATCH = "a deployment leaves the tasks running; `swarm logs -f` follows them, and `swarm run` waits for a command"
 _ADVICE = {
-    "--force-recreate": "deploy without it, and then replace the tasks with `swarm restart`",
-    "--always-recreate-deps": "deploy without it, and then replace the tasks with `swarm restart`",
+    "--force-recreate": "deploy without this option, and then replace the tasks with `swarm restart`",
+    "--always-recreate-deps": "deploy without this option, and then replace the tasks with `swarm restart`",
     "--no-recreate": "`swarm start` starts stopped services and changes nothing else",
     "--no-start": "give the service `scale: 0` in the compose file",
     "--scale": "write deploy.replicas in the compose file, or use `swarm scale SERVICE=N` afterwards",
@@ -26,7 +26,13 @@ _ADVICE = {
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "up", up, "the same as deploy")
     deploy.add_arguments(parser)
-    parser.add_argument("-d", "--detach", "--wait", action="store_true", help="the default")
+    parser.add_argument(
+        "-d",
+        "--detach",
+        "--wait",
+        action="store_true",
+        help="already the default; accepted for compatibility",
+    )
     parser.add_argument("--wait-timeout", dest="timeout", type=positive, help=argparse.SUPPRESS)
     for flag in _ADVICE:
         parser.add_argument(flag, dest=flag, nargs="?", const=True, help=argparse.SUPPRESS)

@@ -192,7 +192,7 @@ async def test_adding_fails_if_no_manager_lets_the_key_in(manager: Door, monkeyp
 async def test_a_manager_that_does_not_answer_is_not_called_ok(manager: Door) -> None:
     del manager.node.engines[NODE_ID]
     for words in (ADD, "hosts --json"):
-        with pytest.raises(ClientError, match="no usable manager told its host keys"):
+        with pytest.raises(ClientError, match=r"ssh host key.*`swarm access hosts`"):
             await access(manager, words, printed := io.StringIO())
         assert "first" in printed.getvalue()
         assert not any(it in printed.getvalue() for it in ("allow them", "SWARM_KNOWN_HOSTS", "KnownHosts"))

@@ -77,11 +77,11 @@ def test_an_address_is_resolved_to_its_names(server, capsys):
 
 
 def test_a_missing_record_and_a_missing_server_give_different_errors(server, capsys, monkeypatch):
-    with pytest.raises(ClientError, match="no A record of nobody"):
+    with pytest.raises(ClientError, match=r" A .*nobody"):
         shown(capsys, "nobody")
     monkeypatch.setattr(network, "load", lambda: Settings(dns_port=1))
-    with pytest.raises(ClientError, match="no answer from"):
+    with pytest.raises(ClientError, match=r"127\.0\.0\.1 port \d+"):
         shown(capsys, "web")
     monkeypatch.setattr(network, "load", lambda: Settings(dns_port=0))
-    with pytest.raises(ClientError, match="dns_port is 0"):
+    with pytest.raises(ClientError, match="dns_port"):
         shown(capsys, "web")

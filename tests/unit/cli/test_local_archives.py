@@ -31,6 +31,6 @@ def test_a_folder_that_changes_fails_and_a_failed_stream_leaves_no_target(folder
             (folder / "wal").touch()
             yield piece
 
-    with pytest.raises(ClientError, match="wal has changed meanwhile"):
+    with pytest.raises(ClientError, match="/wal changed"):
         local_archives.write(str(tmp_path / name), meddled())
     assert os.listdir(tmp_path) == ["in"]

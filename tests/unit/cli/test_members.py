@@ -76,7 +76,7 @@ def test_explain_prints_the_agents_lines_unchanged() -> None:
 
 
 def test_explain_rejects_an_empty_term() -> None:
-    with pytest.raises(ClientError, match="needs a node or a task"):
+    with pytest.raises(ClientError, match="--explain"):
         show(Agent(), "--explain", " ")
 
 

@@ -25,7 +25,7 @@ def swarm(monkeypatch):
 
 
 def test_status_fails_while_the_copy_is_off(swarm):
-    with pytest.raises(ClientError, match="turn it on with swarm offsite set"):
+    with pytest.raises(ClientError, match="swarm offsite set"):
         swarm("status")
     swarm("status", "--json")
 
@@ -39,4 +39,4 @@ def test_printed_advice_names_swarm(swarm, capsys):
 def test_an_empty_file_name_is_refused(swarm, capsys):
     with pytest.raises(SystemExit):
         swarm("set", "s3:https://s3.example.com/backups", "--keys-file", "keys", "--password-file", "")
-    assert "the file's name is empty" in capsys.readouterr().err
+    assert "argument --password-file:" in capsys.readouterr().err

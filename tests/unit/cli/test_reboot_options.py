@@ -15,4 +15,5 @@ def test_costs_are_accepted_with_commas_and_one_by_one():
 def test_an_unknown_cost_is_named(capsys):
     with pytest.raises(SystemExit):
         parser("host").parse_args(["host", "reboot", "--all", "--accept", "service,disk"])
-    assert "'disk' is none of volume, data, service" in capsys.readouterr().err
+    error = capsys.readouterr().err
+    assert "--accept: 'disk'" in error and "volume, data, service" in error

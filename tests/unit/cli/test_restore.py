@@ -29,7 +29,7 @@ def laptop(tmp_path, monkeypatch):
     [
         (f"{SERVER} {SERVER} --keys-file keys", "the first argument is the repository"),
         (f"s3:http://me:hidden@127.0.0.1/b {SERVER} --keys-file keys", "the first argument is the repository"),
-        (f"cluster {SERVER}", "is on the old hosts"),
+        (f"cluster {SERVER}", "repository `cluster`"),
         (f"{S3} {SERVER}", "need --keys-file"),
         (f"/mnt/backups {SERVER} --keys-file keys", "needs no --keys-file"),
         (f"{S3} {SERVER} --keys-file password", "password does not hold keys for this repository"),

@@ -107,7 +107,7 @@ def test_without_an_agent_it_says_where_to_look():
 
 def test_advice_that_names_swarm_says_what_to_type_on_a_host(agent, monkeypatch):
     monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/offsite", {"Repository": ""})
-    with pytest.raises(SystemExit, match=r"turn it on with swarm offsite set\n.* type `swarmctl` on a host"):
+    with pytest.raises(SystemExit, match=r"swarm offsite set\n.*`swarmctl`"):
         main(["--socket", str(agent), "offsite", "status"])
 
 
@@ -137,7 +137,7 @@ def test_a_verb_that_only_swarm_has_says_where_to_run_it(capsys, words):
     with pytest.raises(SystemExit) as refusal:
         main(words)
     assert refusal.value.code == 2
-    assert f"Run `swarm {words[0]}` on your own computer" in capsys.readouterr().err
+    assert f"`swarm {words[0]}`" in capsys.readouterr().err
 
 
 def test_the_agents_error_is_shown(agent, monkeypatch):
@@ -186,13 +186,13 @@ def test_auto_changes_only_the_rebalance_label(agent, monkeypatch, word, before,
 
 
 def test_auto_cannot_be_combined_with_a_service(agent):
-    with pytest.raises(SystemExit, match="--auto applies to the whole cluster"):
+    with pytest.raises(SystemExit, match=r"--auto .*--dry-run"):
         main(["--socket", str(agent), "rebalance", "web", "--auto", "on"])
 
 
 @pytest.mark.parametrize("options", [["--cert", "a"], ["--listen", ":0", "--key", "a"], ["--cert", "a", "--key", "a"]])
 def test_ui_needs_cert_key_and_listen_together(options: list[str]) -> None:
-    with pytest.raises(SystemExit, match="use --cert, --key and --listen together"):
+    with pytest.raises(SystemExit, match=r"--cert.*--key.*--listen"):
         main(["--socket", "/nowhere", "ui", *options])
 
 
@@ -249,7 +249,7 @@ def test_version(capsys):
 def test_status_begins_with_the_problems_and_can_fail_for_them(agent, capsys, monkeypatch):
     main(["--socket", str(agent), "status", "--check", "error"])
     assert capsys.readouterr().out.startswith("warning: rows: its backup failed\n")
-    with pytest.raises(SystemExit, match="the cluster has 2 problems"):
+    with pytest.raises(SystemExit, match=" 2 problems"):
         main(["--socket", str(agent), "status", "--json", "--check"])
     assert [it["kind"] for it in json.loads(capsys.readouterr().out)["Problems"]] == ["backup", "overlap"]
     monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/overlaps", [])

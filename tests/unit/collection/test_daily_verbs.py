@@ -144,7 +144,7 @@ async def test_cp_goes_on_after_a_failure_and_names_the_replica(cli, monkeypatch
     for slot in (1, 2, 3):
         await add_task(cli, "web", TaskState.RUNNING, slot=slot)
     monkeypatch.setattr(cp, "run_docker", lambda _manager, words: int(words[-1].startswith("web2:")))
-    assert "failed for web.2; it reached web.1, web.3" in await cli("cp key web:/tmp", code=1)
+    assert "failed for web.2; it succeeded for web.1, web.3" in await cli("cp key web:/tmp", code=1)
     assert "in memory" in await cli("cp key web:/dev/shm", code=1)
 
 
@@ -266,7 +266,7 @@ async def test_a_secret_is_stored_exactly_and_rotated_by_its_name(cli, monkeypat
     await cli.deploy(1, labels=labels, volumes=["a:/a"])
     users = {it["Name"]: it["UsedBy"] for it in json.loads(await cli("secret ls --json"))}
     assert users == {"shop_key_v1": ["shop_web"], "staff": ["shop_web"]}
-    assert "create another name" in await cli("secret create staff key", code=1)
+    assert "`swarm secret rm staff`" in await cli("secret create staff key", code=1)
     await cli("secret create staff-2 key")
     assert "in use by shop_web" in await cli("secret rm staff-2 staff", code=1) and cli.count(Secret) == 3
     await cli.deploy(1, labels={**labels, "swarm.backup.password": "staff-2"}, volumes=["a:/a"])

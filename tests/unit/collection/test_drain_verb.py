@@ -98,7 +98,7 @@ async def test_the_advice_of_a_failed_drain_names_the_host_as_the_inventory_does
 
 
 async def test_a_dead_host_is_found_by_its_name_and_an_unknown_one_is_refused(user):
-    assert "going on without it" in await user.run("drain third")
+    assert "continuing without it" in await user.run("drain third")
     assert "neither a host of the inventory nor a node" in await user.run("drain fourth", 1)
     assert await user.drained() == ["third"]
 

@@ -18,7 +18,7 @@ async def add(door, *objects):
 
 async def test_all_means_every_host_also_if_a_host_has_that_name(shop):  # noqa: F811
     await add(shop.door, SECOND)
-    assert "name no other with it" in await shop("explain --lose all second", code=1)
+    assert "`all`" in await shop("explain --lose all second", code=1)
     assert "not found" in await shop("explain --lose second typo", code=1)
     await add(shop.door, NAMED_ALL)
     told = await shop("explain --lose all")

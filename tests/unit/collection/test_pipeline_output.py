@@ -66,7 +66,7 @@ async def test_each_failure_gives_a_document(shop, document, monkeypatch):
     assert "it ended" in failed["Error"] and failed["Changed"] and failed["Services"][0]["State"] == "failed"
     monkeypatch.setattr(Watch, "status", interrupt)
     stopped = await document("deploy", code=130)
-    assert stopped["Result"] == "interrupted" and "Updates that have begun go on" in stopped["Error"]
+    assert stopped["Result"] == "interrupted" and "run the command again" in stopped["Error"]
 
 
 def test_a_log_gets_the_result_of_a_service_and_the_reason_for_a_long_wait(monkeypatch):

@@ -60,7 +60,7 @@ async def test_maintenance_changes_no_service_and_lasts_with_a_reminder_until_it
     assert order.settings == MaintenanceSettings(("192.0.2.7/32", "2001:db8::/64", "::1/128"), 60, "<p>Zurück")
     assert order.service_ids == (site.table.routes[0].service_id,)
     told = await site("maintenance on")
-    assert "no longer let through: 192.0.2.7" in told and "has replaced your own" in told
+    assert "no longer bypass the maintenance page: 192.0.2.7" in told and "has replaced your own" in told
     assert "is off" in await site("maintenance off") and not site.table.maintenance
     assert not json.loads(await site("maintenance status --json"))["Enabled"]
     await site("maintenance on")
@@ -100,7 +100,7 @@ async def test_the_command_succeeds_only_when_the_routers_have_the_change(site):
     store = site.door.store
     await change_node("spec", labels={ROUTER: "true"})
     assert "have not applied the change" in await site("maintenance on --timeout 1", code=1)
-    assert "may not have this state" in await site("maintenance status")
+    assert "may not have applied" in await site("maintenance status")
     await store.update(lambda tx: tx.create(RouterState(id=NODE_ID, report=RouterReport(digest=site.table.digest))))
     await site("maintenance on")
     await change_node("status", state="down")

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Finds the chains of a plain iptables or nftables rule set that turn away whatever they do not name.
+"""Finds the default-deny chains of a plain iptables or nftables rule set.
 
 A rule against one address or port does not count. The operator meant it, and the check of the paths reports it.
 """

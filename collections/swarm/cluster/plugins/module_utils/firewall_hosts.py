@@ -35,7 +35,7 @@ def _plain_chains() -> tuple[bool, list[NftChain]]:
 
 
 def names() -> list[str]:
-    """The packet filters that turn away what they do not name, and "earlier" if one of them has got our rules."""
+    """Return the active default-deny firewalls, and "earlier" if a previous run has added our rules to a firewall."""
     in_iptables, chains = _plain_chains()
     found = {
         "ufw": firewall_ufw.is_active(),

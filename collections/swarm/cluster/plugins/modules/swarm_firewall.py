@@ -12,7 +12,7 @@ module: swarm_firewall
 short_description: Admit the cluster's hosts in a host's firewall
 description:
   - Opens the cluster's ports, for its hosts only, in an active ufw or firewalld. It does the same in a plain iptables
-    or nftables rule set that turns away whatever it does not name. A host without any of these stays as it is.
+    or nftables rule set with a default-deny policy. A host without any of these stays as it is.
   - The rules last through a reboot. They only accept, and the module changes no other rule.
 version_added: 0.7.0
 author:

@@ -48,7 +48,7 @@ options:
   resume:
     description:
       - Whether a restored cluster may write to the repository. The cluster that it came from must be gone.
-      - The module then fails unless the copy is in step.
+      - The module then fails unless the copy is up to date.
     type: bool
     default: false
   wait_timeout:
@@ -140,7 +140,7 @@ def declare(module: AnsibleModule, client: Client, result: dict[str, object]) ->
         return status
     status = offsite.await_results(client, params["wait_timeout"])
     if problems := [f"{copy.volume}: {copy.problem}" for copy in status.failing]:
-        raise ClientError(f"the off-site copy is not in step: {'; '.join(problems)}")
+        raise ClientError(f"the off-site copy is not up to date: {'; '.join(problems)}")
     return status
 
 
@@ -166,7 +166,7 @@ def main() -> None:
         module.fail_json(msg=error.reason, **result)
     for copy in status.copies:
         if copy.problem:
-            module.warn(f"The off-site copy is not in step: {copy.volume}: {copy.problem}")
+            module.warn(f"The off-site copy is not up to date: {copy.volume}: {copy.problem}")
         if copy.state in ("uncovered", "waiting"):
             module.warn(f"The off-site copy does not cover {copy.volume}: {copy.reason or 'it has no backup yet'}")
     if status.paused:

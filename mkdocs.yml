@@ -1,22 +1,18 @@
 ---
-# The manual as a site. `make docs` builds it into build/site, and `.venv/bin/mkdocs serve` shows it while you write.
+# Zensical's settings for the manual. `make docs` builds the site into build/site.
+# docs/site_sources.py copies this file and the pages into build/, so the paths here start in that folder.
 site_name: swarm.cluster
 site_description: A few Linux hosts as one cluster that runs your compose.yaml
-site_dir: build/site
-exclude_docs: |
-  *.py
-  __pycache__/
-hooks: [docs/site_hooks.py]
+site_dir: site
+docs_dir: site-sources
 
 strict: true
 validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
+  invalid_links: true
+  invalid_link_anchors: true
 
 theme:
-  name: material
+  variant: classic
   font: false  # the site loads nothing from other hosts
   icon: {logo: material/server-network}
   features: [navigation.tabs, navigation.sections, navigation.footer, search.highlight]

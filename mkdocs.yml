@@ -48,6 +48,8 @@ nav:
           - how-to/secrets.md
           - how-to/project-folders.md
           - how-to/jobs.md
+          - how-to/workers.md
+          - how-to/uploads.md
           - how-to/registries.md
           - how-to/socket.md
           - how-to/from-compose.md
@@ -69,6 +71,7 @@ nav:
       - Teams:
           - how-to/access.md
           - how-to/pipelines.md
+          - how-to/scripts.md
           - how-to/python.md
       - Hosts:
           - how-to/install.md

@@ -159,6 +159,21 @@ async def test_specs_that_break_the_rule_are_refused(world):
 
 
 @simulated
+async def test_one_replica_on_a_shared_volume_runs_throughout_an_update(world):
+    await world.start("web", "files", label="shared", replicas=2)
+    old_ids = {task.id for task in world.live("web")}
+    await world.update("web", "files", label="shared", replicas=2, force=True)
+    running_counts = []
+
+    def is_updated():
+        running_counts.append(len(world.running("web")))
+        return running_counts[-1] == 2 and old_ids.isdisjoint(task.id for task in world.live("web"))
+
+    await world.until(is_updated)
+    assert min(running_counts) == 1
+
+
+@simulated
 async def test_an_old_copy_stays_for_good_once_the_data_is_replaced(world):
     world.unchecked.add("data")
     await world.label_cluster({"swarm.volumes.keep_old": "20s"})

@@ -146,7 +146,7 @@ def echoes(container: Container) -> int:
 
 def dropped(host: Host) -> int:
     """How many clear packets to the port of encrypted networks a host has dropped."""
-    lines = host.run("iptables -t raw -nvxL SWARM-RAW").splitlines()
+    lines = host.run("iptables -t raw -nvxL SWARM-UNDERLAY").splitlines()
     return sum(int(line.split()[0]) for line in lines if f"dpt:{VXLAN_PORT}" in line and "DROP" in line)
 
 

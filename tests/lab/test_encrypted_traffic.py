@@ -197,10 +197,10 @@ def test_an_encrypting_host_refuses_clear_packets(sealed: Bed) -> None:
     first, second = sealed.hosts
     first.stage = PREPARED
     sealed.update()
-    second.run("iptables -t raw -Z SWARM-RAW")
+    second.run("iptables -t raw -Z SWARM-UNDERLAY")
     shout(sealed)
     rule = f"dpt:{VXLAN_PORT} ADDRTYPE match dst-type LOCAL"
-    [counted] = [line for line in second.run("iptables -t raw -nvxL SWARM-RAW").splitlines() if rule in line][-1:]
+    [counted] = [line for line in second.run("iptables -t raw -nvxL SWARM-UNDERLAY").splitlines() if rule in line][-1:]
     assert "DROP" in counted and int(counted.split()[0]) >= 20
 
 

@@ -20,7 +20,7 @@ pytestmark = [
 ROUTES = "ip route show table 1937178624"
 DAMAGES = {
     "iptables flushed": ["iptables -t nat -F", "iptables -t mangle -F", "iptables -t raw -F", "iptables -F"],
-    "our chains emptied": ["iptables -t {published} -F SWARM-PUBLISH", "iptables -t mangle -F SWARM-MARK"],
+    "our chains emptied": ["iptables -t {published} -F SWARM-PUBLISH", "iptables -t mangle -F SWARM-MARKED"],
     "a rule put before ours": ["iptables -I FORWARD 1 -d 10.0.0.0/8 -j DROP"],
     "mesh link deleted": ["ip link del swmesh"],
     "mesh link down": ["ip link set swmesh down"],

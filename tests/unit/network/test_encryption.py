@@ -80,7 +80,10 @@ def test_an_encrypted_networks_packets_leave_room_for_wireguard() -> None:
 
 def test_plaintext_packets_of_an_encrypted_network_are_dropped_in_both_directions() -> None:
     chains = planned().chains
-    assert chains["mangle", "SWARM-MARK-OUT"][0] == f"! -o {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -j DROP"
+    leaving = f"! -o {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT}:4789 -j SWARM-CLEAR"
+    assert leaving in {jump.rule for jump in planned().jumps}
+    assert chains["mangle", "SWARM-CLEAR"] == (f"-p udp -m udp --dport {VXLAN_PORT} -j DROP",)
+    assert chains["raw", "SWARM-UNDERLAY"][0] == chains["raw", "SWARM-RAW"][2]
     assert chains["raw", "SWARM-RAW"][:3] == (
         f"-i {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j RETURN",
         f"-i {WIREGUARD_LINK} -j DROP",
@@ -105,7 +108,7 @@ def test_a_host_without_wireguard_leaves_the_network_out_and_sends_nothing_in_th
     assert result.problems == [f"network secret (secret): {LACKING}"]
     assert set(result.networks) == {"ingress", "open"}
     assert not result.wireguards
-    assert "DROP" in result.chains["mangle", "SWARM-MARK-OUT"][0]
+    assert "DROP" in result.chains["mangle", "SWARM-CLEAR"][0]
 
 
 def test_a_malformed_key_is_reported_and_its_host_is_not_a_peer() -> None:

@@ -1,27 +1,36 @@
-"""The cost of our rules for packets that do not belong to the cluster."""
+"""The cost of our rules for each packet. tests/lab/test_network_costs.py counts with real packets."""
 
 from __future__ import annotations
 
-from swarm_agent.network.plan.rules import JUMPS, add_rules
-from swarm_agent.network.plan.state import EngineNetwork, KernelState
-from swarm_agent.network.plan.tables import HostFacts
+from dataclasses import replace
+
+import pytest
+
+from swarm_agent.model.report.encryption_stages import EncryptionStage
+from swarm_agent.network.plan.plan import plan
+from swarm_agent.network.plan.state import KernelState
+from swarm_agent.network.plan.tables import NetworkTables
+from tests.unit.network.test_plan import FACTS, INGRESS
+
+OFF, ON = EncryptionStage.OFF, EncryptionStage.ON
 
 
-def rules_on_arrival(size: int) -> int:
-    """Count the rules that a packet for the host itself traverses, with `size` other hosts and networks."""
-    hosts = {f"10.99.1.{number}": number for number in range(1, size + 1)}
-    networks = [
-        EngineNetwork(
-            network_id=f"n{n}", name=f"n{n}", bridge=f"swb-{n}", subnet=f"10.0.{n}.0/24", gateway=f"10.0.{n}.2",
-            ip_range="", mtu=1450, internal=False,
-        )
-        for n in range(size)
-    ]  # fmt: skip
-    state = KernelState(networks={network.network_id: network for network in networks})
-    add_rules(state, HostFacts("h1", "10.99.0.1"), hosts, (), set())
-    arriving = [jump for jump in JUMPS if jump.parent in ("PREROUTING", "INPUT") and jump.table != "nat"]
-    return sum(1 if jump.match else 1 + len(state.chains[jump.table, jump.target]) for jump in arriving)
+def plan_host(balancer: str, stage: EncryptionStage) -> KernelState:
+    hosts = {f"h{number}": f"10.99.1.{number}" for number in range(1, 20)}
+    tables = NetworkTables([INGRESS], {INGRESS.id: "10.0.0.2/24"}, hosts, encryption=stage)
+    return plan(tables, replace(FACTS, balancer=balancer))
 
 
-def test_host_traffic_traverses_no_more_rules_in_a_larger_cluster() -> None:
-    assert rules_on_arrival(200) == rules_on_arrival(1) < 10
+@pytest.mark.parametrize(
+    ("balancer", "stage", "count"), [("iptables", OFF, 7), ("iptables", ON, 9), ("ipvs", OFF, 10), ("ipvs", ON, 12)]
+)
+def test_a_hosts_own_traffic_passes_only_conditional_jumps(balancer: str, stage: EncryptionStage, count: int) -> None:
+    jumps = [jump for jump in plan_host(balancer, stage).jumps if jump.table != "nat" and jump.fallback != "FORWARD"]
+    assert len(jumps) == count
+    assert all(jump.match for jump in jumps)
+
+
+@pytest.mark.parametrize(("chain", "way"), [("SWARM-MARK", "-i"), ("SWARM-MARK-OUT", "-o")])
+def test_with_ipvs_vxlan_packets_skip_the_rules_of_ports_and_vips(chain: str, way: str) -> None:
+    rules = plan_host("ipvs", OFF).chains["mangle", chain]
+    assert rules[1] == f"! {way} swb-+ -p udp -m udp --dport {FACTS.port} -j RETURN"

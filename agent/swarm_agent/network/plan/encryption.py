@@ -25,6 +25,7 @@ from swarm_agent.model.report.encryption_stages import EncryptionStage
 
 from .names import LOCAL, UNREACHABLE, WIREGUARD_ADDRESS, WIREGUARD_LINK, WIREGUARD_OVERHEAD, WIREGUARD_TABLE
 from .routing import decrypted_rule, encrypted_rule
+from .rules import match_vxlan
 from .state import Jump, KernelState, WireGuard
 from .tables import HostFacts
 
@@ -47,14 +48,17 @@ def add_guards(state: KernelState, facts: HostFacts, stage: EncryptionStage, *, 
     state.rules.update(encrypted_rule(facts, port) for port in sent)
     local = "-m addrtype --dst-type LOCAL"
     to_host = f"-d {facts.underlay}/32" if facts.behind_nat else local
-    _prepend(state, "mangle", "SWARM-MARK-OUT", *(f"! -o {WIREGUARD_LINK} {_to(port)} -j DROP" for port in sent))
+    state.chains["mangle", "SWARM-CLEAR"] = tuple(f"{_to(port)} -j DROP" for port in sent)
+    state.jumps.add(Jump("mangle", "OUTPUT", "SWARM-CLEAR", match=f"! -o {WIREGUARD_LINK} {match_vxlan(facts)}"))
+    drop_clear = [f"{_to(port)} {local} -j DROP" for port in required]
+    _prepend(state, "raw", "SWARM-UNDERLAY", *drop_clear)
     _prepend(
         state,
         "raw",
         "SWARM-RAW",
         *(f"-i {WIREGUARD_LINK} {_to(port)} {to_host} -j RETURN" for port in accepted),
         f"-i {WIREGUARD_LINK} -j DROP",
-        *(f"{_to(port)} {local} -j DROP" for port in required),
+        *drop_clear,
     )
     # What the raw table has let through comes from a member, whatever the host's firewall thinks of this link.
     state.append("filter", _INPUT.target, "-j ACCEPT")

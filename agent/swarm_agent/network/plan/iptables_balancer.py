@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from .frontends import Backends, FrontendPort, Target, Vip, cached
-from .names import BRIDGE_PREFIX, KIND_MASK, PUBLISHED_MARK, VIP_MARK, chain_name
+from .names import BRIDGE_PREFIX, KIND_MASK, MESH_LINK, NO_MARK, PUBLISHED_MARK, VIP_MARK, chain_name
 from .state import Chain, Jump, KernelState
 
 PUBLISH_CHAIN = "SWARM-PUBLISH"  # entered for packets to addresses of the host
@@ -20,14 +20,20 @@ _RESTORE_PUBLISHED = (
     f"-m connmark --mark {PUBLISHED_MARK} -m conntrack --ctdir ORIGINAL "
     f"-j CONNMARK --restore-mark --nfmask {KIND_MASK:#x} --ctmask {KIND_MASK:#x}"
 )
+REFUSE_JUMP = Jump("filter", "OUTPUT", REFUSE_CHAIN, match=f"-o {BRIDGE_PREFIX}+")
+_JUMPS = (
+    Jump("mangle", "PREROUTING", "SWARM-HOSTS", match=f"-i {MESH_LINK} -m conntrack --ctstate NEW"),
+    Jump("mangle", "PREROUTING", "SWARM-MARKED", match=f"-m connmark ! --mark {NO_MARK}"),
+    Jump("mangle", "OUTPUT", "SWARM-FRONT", match=f"-m connmark --mark {PUBLISHED_MARK}"),
+    REFUSE_JUMP,
+)
 
 
 def add_frontends(state: KernelState, ports: Mapping[FrontendPort, Backends], vips: Mapping[Vip, Backends]) -> None:
     """Balance these ports and VIPs with nat chains."""
     state.chains["mangle", "SWARM-FRONT"] = (_RESTORE_PUBLISHED,)
-    state.append("mangle", "SWARM-MARK-OUT", _RESTORE_PUBLISHED)
     state.append("nat", "SWARM-PRE", f"-j {VIRTUAL_CHAIN}")
-    state.jumps.add(Jump("filter", "OUTPUT", REFUSE_CHAIN, match=f"-o {BRIDGE_PREFIX}+"))
+    state.jumps.update(_JUMPS)
     add_ports(state, ports)
     add_vips(state, vips)
 

@@ -33,8 +33,20 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from .frontends import Backends, FrontendPort, Vip, cached
-from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, add_ports, refusals, spread
-from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, PUBLISHED_MARK, VIP_BIT, VIP_MARK, VIP_TABLE, numbered
+from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, REFUSE_JUMP, add_network_chains, add_ports, refusals, spread
+from .names import (
+    BALANCED_MASK,
+    LOCAL,
+    MESH_LINK,
+    NO_MARK,
+    PUBLISHED_BIT,
+    PUBLISHED_MARK,
+    VIP_BIT,
+    VIP_MARK,
+    VIP_TABLE,
+    numbered,
+)
+from .rules import BRIDGES
 from .state import Chain, ChainKey, Destination, Jump, KernelState, Timeouts
 
 SCHEDULER = "rr"
@@ -55,7 +67,8 @@ _VIRTUAL = f"-m connmark --mark {VIP_MARK}"
 _MASKS = f"--nfmask {BALANCED_MASK:#x} --ctmask {BALANCED_MASK:#x}"
 _MARKS = (PUBLISHED_MARK, VIP_MARK)
 _MAYBE_OURS = f"-m connmark ! --mark 0x0/{_ANY_BIT:#x}"  # one cheap test for all other packets
-_NEW = "-m conntrack --ctstate NEW -j SWARM-NEW"
+_MARKED = f"-m connmark ! --mark {NO_MARK}"
+_NEW, _NOT_NEW = "-m conntrack --ctstate NEW", "-m conntrack ! --ctstate NEW"
 _ANSWER_PING = f"-p icmp -m icmp --icmp-type 8 -m mark --mark {VIP_MARK} -j REDIRECT"
 _FIXED_CHAINS: dict[ChainKey, Chain] = {
     ("mangle", "SWARM-FRONT"): tuple(
@@ -72,11 +85,15 @@ _FIXED_CHAINS: dict[ChainKey, Chain] = {
     ),
     ("filter", "SWARM-BALANCED"): tuple(f"-m connmark --mark {mark} -j ACCEPT" for mark in _MARKS),
 }
-_OUTGOING = (
-    "-m ipvs --ipvs -g SWARM-CHOSEN",
-    f"{_MAYBE_OURS} -j SWARM-FRONT",
-    _NEW,
-    f"-d 127.0.0.0/8 -m mark --mark {PUBLISHED_MARK} -j SWARM-LOOPMARK",
+_JUMPS = (
+    Jump("mangle", "PREROUTING", "SWARM-MARK", match=_NEW),
+    Jump("mangle", "PREROUTING", "SWARM-MARKED", match=f"{_MARKED} {_NOT_NEW}"),
+    Jump("mangle", "OUTPUT", "SWARM-MARK-OUT", match=_NEW),
+    Jump("mangle", "OUTPUT", "SWARM-MARKED-OUT", match=f"{_MAYBE_OURS} {_NOT_NEW}"),
+    Jump("filter", "INPUT", "SWARM-INPUT", match=_MAYBE_OURS),
+    REFUSE_JUMP,
+    # IPVS may send by any link before the mark applies.
+    Jump("filter", "OUTPUT", "SWARM-BALANCED", match=f"! -o {BRIDGES} {_MAYBE_OURS}"),
 )
 
 
@@ -98,19 +115,42 @@ def add_frontends(
 ) -> None:
     """Balance these ports and VIPs with IPVS."""
     state.chains |= _FIXED_CHAINS
-    state.append("mangle", "SWARM-MARK", _NEW)
-    state.append("mangle", "SWARM-MARK-OUT", *_OUTGOING)
+    _add_entry_chains(state)
     state.append("nat", "SWARM-PRE", f"-d 127.0.0.0/8 -j {LOOPBACK_CHAIN}", _ANSWER_PING)
     _add_ports(state, ports)
     if firewalld:
         state.chains["mangle", PUBLISH_CHAIN] = state.chains["nat", LOOPBACK_CHAIN] = ()  # the latter needs the marks
         add_ports(state, ports)
     _add_vips(state, vips)
-    state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT", match=_MAYBE_OURS))
-    state.jumps.add(Jump("filter", "OUTPUT", REFUSE_CHAIN))  # IPVS may send by any link before the mark applies
+    state.jumps.update(_JUMPS)
     state.services = dict.fromkeys((mark for mark, _, _ in state.destinations), SCHEDULER)
     state.timeouts = TIMEOUTS
     state.sysctls |= SYSCTLS
+
+
+def _add_entry_chains(state: KernelState) -> None:
+    """Add the mangle chains that mark new connections, and that restore the marks of outgoing packets.
+
+    A VXLAN flow has no replies, so conntrack calls all its packets NEW. They skip the rules of the ports and VIPs.
+    """
+    tunnel_ports = sorted({link.port for link in state.vxlans.values()})
+    skips = [f"-p udp -m udp --dport {port} -j RETURN" for port in tunnel_ports]
+    second_pass = "-m ipvs --ipvs -g SWARM-CHOSEN"
+    to_loopback = f"-d 127.0.0.0/8 -m mark --mark {PUBLISHED_MARK} -j SWARM-LOOPMARK"
+    state.chains["mangle", "SWARM-MARK"] = (
+        f"-i {MESH_LINK} -j SWARM-HOSTS",
+        *(f"! -i {BRIDGES} {skip}" for skip in skips),
+        f"{_MARKED} -j SWARM-MARKED",
+        "-j SWARM-NEW",
+    )
+    state.chains["mangle", "SWARM-MARK-OUT"] = (
+        second_pass,
+        *(f"! -o {BRIDGES} {skip}" for skip in skips),
+        f"{_MAYBE_OURS} -j SWARM-FRONT",
+        "-j SWARM-NEW",
+        to_loopback,
+    )
+    state.chains["mangle", "SWARM-MARKED-OUT"] = (second_pass, "-j SWARM-FRONT", to_loopback)
 
 
 def _add_ports(state: KernelState, ports: Mapping[FrontendPort, Backends]) -> None:
@@ -165,10 +205,11 @@ def _add_vips(state: KernelState, vips: Mapping[Vip, Backends]) -> None:
     )
     state.chains["filter", REFUSE_CHAIN] = (*refusals(vips), f"{_MAYBE_OURS} -j SWARM-BALANCED")
     state.chains["filter", "SWARM-INPUT"] = (
-        "-i lo -j SWARM-BALANCED",  # this host's answer to its own ping
+        f"-m connmark --mark {PUBLISHED_MARK} -j ACCEPT",
+        f"-i lo {_VIRTUAL} -j ACCEPT",  # this host's answer to its own ping
         # A VIP is reachable only from its own network.
         *(f"! -i {network.bridge} -d {network.subnet} {_VIRTUAL} -j DROP" for network in state.networks.values()),
-        "-j SWARM-BALANCED",
+        f"{_VIRTUAL} -j ACCEPT",
     )
 
 

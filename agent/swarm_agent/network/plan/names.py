@@ -17,6 +17,7 @@ import ipaddress
 from collections.abc import Iterable
 from itertools import islice
 
+LINK_PREFIX = "sw"  # of all our links, and possibly of other programs' links
 MESH_LINK = "swmesh"
 MESH_ADDRESS = "169.254.77.1/32"  # on every host; see rules.py
 MESH_VNI = 4096  # the manager numbers cluster networks from 4097
@@ -33,6 +34,7 @@ KIND_MASK = TAG_MASK | PUBLISHED_BIT | VIP_BIT  # tells the three forms apart; n
 PUBLISHED_MARK = f"{PUBLISHED_BIT:#x}/{KIND_MASK:#x}"  # value and mask, for iptables
 VIP_MARK = f"{VIP_BIT:#x}/{KIND_MASK:#x}"
 HOST_MARK = f"{HOST_TAG:#x}/{TAG_MASK:#x}"
+NO_MARK = "0x0/0xffffc000"  # fits none of our marks, nor a mark of an agent before 0.5
 BALANCED_MASK = 0xFFFF  # the two bits above, and with IPVS the number of the port or VIP (ipvs_balancer.py)
 
 DNS_PORT = 7953

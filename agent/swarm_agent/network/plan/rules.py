@@ -16,6 +16,9 @@ VXLAN packets, for the mesh and for all overlay networks, only from the cluster'
 A source address is rewritten only if the reply would take another path, that is, if it belongs to a host or an overlay
 network. The tunnel has an unused link-local address, because the kernel drops remote packets on a link without an
 address. The links have route_localnet=1 so that ports work on 127.0.0.1; raw rules block outside access to loopback.
+
+Every packet of the host passes the built-in chains of raw, mangle and filter. So the jumps from there have matches that
+keep other traffic out of our chains. The jumps of one built-in chain may stand in any order.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from .names import (
     HOST_MARK,
     HOST_MASK,
     HOST_TAG,
+    LINK_PREFIX,
     MESH_LINK,
     PUBLISHED_MARK,
     VIP_MARK,
@@ -51,9 +55,7 @@ so it would otherwise capture replies that must go back through the tunnel (ipvs
 """
 
 JUMPS = (
-    Jump("raw", "PREROUTING", "SWARM-RAW"),
-    Jump("mangle", "PREROUTING", "SWARM-MARK"),
-    Jump("mangle", "OUTPUT", "SWARM-MARK-OUT"),
+    Jump("raw", "PREROUTING", "SWARM-RAW", match=f"-i {LINK_PREFIX}+"),
     Jump("nat", "PREROUTING", "SWARM-PRE"),
     Jump("nat", "OUTPUT", "SWARM-PRE"),
     Jump("nat", "POSTROUTING", "SWARM-POST"),
@@ -65,7 +67,7 @@ JUMPS = (
 def add_rules(
     state: KernelState, facts: HostFacts, others: Mapping[str, int], task_ports: Iterable[TaskPort], sources: set[str]
 ) -> None:
-    """Add the chains around the balancer's chains (frontends.py), and the jumps to them.
+    """Add the chains around the balancer's chains (frontends.py), and the jumps to them except in mangle.
 
     others: underlay address of every other host → its number; task_ports: published ports of the tasks here; sources:
     additional source addresses of other hosts' VXLAN packets.
@@ -77,21 +79,29 @@ def add_rules(
     state.chains |= _nat_table(facts.underlay, sorted(others), overlays)
     state.chains |= _filter_table(overlays)
     state.jumps.update(JUMPS)
+    state.jumps.add(Jump("raw", "PREROUTING", "SWARM-UNDERLAY", match=f"! -i {LINK_PREFIX}+ {match_vxlan(facts)}"))
+
+
+def match_vxlan(facts: HostFacts) -> str:
+    """Return the match for both VXLAN ports: the port of encrypted networks, and the data path port."""
+    return f"-p udp -m udp --dport {facts.tunnel_port(encrypted=True)}:{facts.port}"
 
 
 def _raw_table(port: int, entry_hosts: list[tuple[str, int]], senders: list[str]) -> dict[ChainKey, Chain]:
     """Guard the data path, and give each entry host (its match, its number) a conntrack zone."""
     zones = [f"{match} -j CT --zone-orig {number}" for match, number in entry_hosts]
+    check_sender = f"-p udp -m udp --dport {port} -j SWARM-PATH"
     return {
+        ("raw", "SWARM-UNDERLAY"): (check_sender,),
         ("raw", "SWARM-RAW"): (
-            f"-p udp -m udp --dport {port} -j SWARM-PATH",
+            check_sender,
             f"-i {BRIDGES} -j SWARM-LINKS",
             f"-i {MESH_LINK} -j SWARM-ZONES",
         ),
         ("raw", "SWARM-ZONES"): (*zones, "-j SWARM-LINKS"),
         # Engines from 28 on drop packets for a container that do not enter through its bridge. That would affect mesh
         # packets and replies to plain containers. Accept them here; SWARM-FORWARD filters them.
-        ("raw", "SWARM-LINKS"): ("-d 127.0.0.0/8 -j DROP", "-j ACCEPT"),
+        ("raw", "SWARM-LINKS"): ("! -d 127.0.0.0/8 -j ACCEPT", "-j DROP"),
         # Accept VXLAN packets only from other cluster hosts, on the link that routes back to them. Block those sent by
         # containers, because other hosts would see this host's address as the source.
         ("raw", "SWARM-PATH"): (
@@ -106,11 +116,6 @@ def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskP
     """Mark mesh connections with their entry host, and limit them to published ports."""
     hosts = [f"{match} -j CONNMARK --set-xmark {HOST_TAG | number:#x}/{HOST_MASK:#x}" for match, number in entry_hosts]
     return {
-        # Every packet of the host passes this chain, so it only sorts out those that may be ours.
-        ("mangle", "SWARM-MARK"): (
-            f"-i {MESH_LINK} -m conntrack --ctstate NEW -j SWARM-HOSTS",
-            "-m connmark ! --mark 0x0/0xffffc000 -j SWARM-MARKED",
-        ),
         ("mangle", "SWARM-MARKED"): (
             "-m connmark --mark 0x0/0xffff0000 -g SWARM-FRONT",
             "-m connmark --mark 0x0/0xffff -j SWARM-UPGRADE",
@@ -126,7 +131,6 @@ def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskP
             ),
             "-j DROP",
         ),
-        ("mangle", "SWARM-MARK-OUT"): (),
     }
 
 
@@ -196,6 +200,7 @@ def _filter_table(overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
         ("filter", "SWARM-ANSWER"): (f"-j MARK --set-xmark 0x0/{HOST_MASK:#x}", "-j ACCEPT"),
         # Always let containers reach this host's DNS server, regardless of the host's firewall.
         ("filter", "SWARM-NAMES"): (
+            f"-p tcp -m tcp ! --dport {DNS_PORT} {_KNOWN} -j RETURN",  # most packets
             *(
                 f"-i {network.bridge} -d {network.gateway} -p {protocol} --dport {DNS_PORT} -j ACCEPT"
                 for network in overlays

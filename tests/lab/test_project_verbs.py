@@ -207,7 +207,7 @@ def test_an_import_and_an_export_are_exact(shop):
 def test_a_bad_import_changes_nothing(shop, lab):
     task = eventually(lambda: shop.running("db"))[0]
     for source, words in {
-        "tar -c key compose.yaml | head -c 1024": "cut off",
+        "tar -c key compose.yaml | head -c 1024": "truncated",
         "tar -c noise | head -c 5000000": "Unexpected EOF",
         "tar -cz noise | head -c 5000000": "ended before",
         "tar -cP ../shop/key": "..",

@@ -111,7 +111,7 @@ async def _extract(pieces: AsyncIterator[bytes], target: Path) -> None:
     if outcome.status:
         raise BackupError(f"cannot unpack the archive: {one_line(outcome.errors, 400)}")
     if tail != _END:
-        raise BackupError("the archive is cut off, or is no tar archive")
+        raise BackupError("the archive is truncated, or is not a tar archive")
 
 
 async def pack(

@@ -33,7 +33,7 @@ async def download(restic: Restic, snapshot: Snapshot, target: Path) -> None:
     # Whoever can write to the repository can make the entry a link, which tar and a mount would follow on this host.
     entry = target / (DUMP if snapshot.dump else DATA)
     if entry.is_symlink() or not (entry.is_file() if snapshot.dump else entry.is_dir()):
-        raise BackupError(f"backup {snapshot.id[:8]} does not hold what its tags say")
+        raise BackupError(f"backup {snapshot.id[:8]} is invalid: its content does not match its tags")
     if length > snapshot.size + FEW_HOLES:
         await programs.succeed("find", target, *_WORTH_DIGGING, "-exec", "sh", "-ec", _DIG, "sh", "{}", "+")
     await programs.sync_disk(target)

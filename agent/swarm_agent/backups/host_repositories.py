@@ -107,4 +107,4 @@ class HostRepositories:
         except TimeoutError:
             if not limit.expired():
                 raise
-            raise BackupError("the leader does not admit this node to that repository") from None
+            raise BackupError("the leader has not granted this node access to that repository") from None

@@ -61,7 +61,7 @@ def _probe_s3(bucket: S3Bucket) -> KeyRights:
     is_append_only = not _try_deletion(bucket, _BACKUP)
     if version == _NO_VERSION:
         harm = "overwrite" if is_append_only else "delete"
-        gap = f"the bucket has no versioning, so the keys can {harm} all backups for good"
+        gap = f"the bucket has no versioning, so the keys can {harm} all backups permanently"
     else:
         gap = _find_way_past_versioning(bucket, version)
     if gap:
@@ -85,11 +85,11 @@ def _find_way_past_versioning(bucket: S3Bucket, version: str) -> str:
     """Return how the keys can destroy old versions, or ""."""
     deletion = bucket.send_request("DELETE", _BACKUP, {"versionId": version})
     if deletion.is_success:
-        return "the keys can delete old versions too, and so all backups for good"
+        return "the keys can delete old versions too, so they can destroy all backups permanently"
     # No object lock holds a version that does not exist, so only the keys' rights can deny this.
     if not deletion.is_denied or not bucket.send_request("DELETE", _BACKUP, {"versionId": _NO_VERSION}).is_denied:
         return (
-            "the server does not deny the keys to delete old versions; an object lock holds only recent files, "
+            "the server does not forbid the keys to delete old versions; an object lock protects only recent files, "
             "and each backup needs older ones too"
         )
     bucket.send_request("DELETE", _BACKUP, headers={"x-minio-force-delete": "true"})
@@ -97,7 +97,7 @@ def _find_way_past_versioning(bucket: S3Bucket, version: str) -> str:
         return "the keys can remove old versions with MinIO's forced deletion, because the bucket has no object lock"
     for name, words in _SETTINGS.items():
         if not bucket.send_request("PUT", query={name: ""}, body=_CONTENT).is_denied:
-            return f"the server does not deny the keys to change the bucket's {words}, on which old versions depend"
+            return f"the server does not forbid the keys to change the bucket's {words}, on which old versions depend"
     return ""
 
 
@@ -105,10 +105,10 @@ def _describe_expiry(bucket: S3Bucket) -> str:
     """Return how long the bucket keeps old versions. The shortest rule counts, whichever files it selects."""
     answer = bucket.send_request("GET", query={"lifecycle": ""})
     if not answer.is_success and answer.status != HTTPStatus.NOT_FOUND:
-        return "they cannot read how long the bucket keeps those"
+        return "they cannot read how long the bucket keeps old versions"
     path = "{*}Rule[{*}Status='Enabled']/{*}NoncurrentVersionExpiration/{*}NoncurrentDays"
     limits = ElementTree.fromstring(answer.body).findall(path) if answer.is_success else []
     if not limits:
-        return "no lifecycle rule expires those, so the bucket only grows"
+        return "no lifecycle rule expires old versions, so the bucket only grows"
     days = min(int(limit.text or "") for limit in limits)
-    return f"a lifecycle rule expires those after {days} day{'' if days == 1 else 's'}"
+    return f"a lifecycle rule expires old versions after {days} day{'' if days == 1 else 's'}"

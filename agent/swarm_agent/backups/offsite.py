@@ -49,11 +49,12 @@ ADVICE = {
     ),
     "Host key verification failed": "the keys file must hold the server's lines from ssh-keyscan",
     WRONG_KEYS: "the server does not accept the keys; give new ones to swarm offsite set",
-    NOT_DELETED: "if the rights of the keys have changed, run swarm offsite set again",
+    NOT_DELETED: "if the permissions of the keys have changed, run swarm offsite set again",
 }
 
 TAKEN_OVER = (
-    "another cluster wrote to the repository at {when}Z, as after a restore, so this one writes nothing; if this is "
+    "another cluster wrote to the repository at {when}Z, as after a restore, "
+    "so this cluster has stopped writing to it; if this is "
     "the cluster to keep, turn the off-site copy off in the other, and run swarm offsite resume here"
 )
 
@@ -117,7 +118,7 @@ class OffsiteJob:
         )
 
     def _gone(self, error: NoRepository) -> PartResult:
-        advice = "bring it back, or start a new one with swarm offsite sync --init"
+        advice = "restore the repository, or start a new one with swarm offsite sync --init"
         return self._result({}, f"{error}, although it held backups; {advice}")
 
     async def listing(self) -> PartResult:

@@ -85,7 +85,8 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
             after = await writers_of(engine, volumes)
     except TimeoutError:
         raise BackupError(
-            f"the last copy needs a pause of more than {seconds:g} s; raise {MAX_PAUSE}, or use {COMMAND}"
+            f"the final copy pass needs to pause the containers for more than {seconds:g} s; raise {MAX_PAUSE}, "
+            f"or use {COMMAND}"
         ) from None
     finally:
         try:
@@ -97,9 +98,11 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
     for container, writer in after.items():
         ran = writer.started_at != before[container].started_at if container in before else _has_run(writer)
         if ran or (writer.running and not writer.paused):
-            raise Disturbed(f"container {container[:12]} ran during the last copy, so the copy is not consistent")
+            raise Disturbed(f"container {container[:12]} ran during the final copy pass, so the copy is not consistent")
     if stopped := [id_ for id_, writer in before.items() if writer.running and after.get(id_) != writer]:
-        raise Disturbed(f"container {stopped[0][:12]} stopped during the last copy, so the copy is not consistent")
+        raise Disturbed(
+            f"container {stopped[0][:12]} stopped during the final copy pass, so the copy is not consistent"
+        )
 
 
 async def _pause_all(engine: EngineHttp, containers: list[str]) -> None:

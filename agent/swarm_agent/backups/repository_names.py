@@ -72,7 +72,7 @@ def run_sftp(place: str, keys: Keys, commands: str) -> str:
 def _list_folders(bucket: S3Bucket) -> list[str]:
     page = _list_page(bucket, "")
     if not page.tag.endswith("ListBucketResult"):
-        raise ValueError("the answer is no list of S3")
+        raise ValueError("the answer is not an S3 bucket listing")
     if page.findtext("{*}IsTruncated") == "true":
         raise ValueError(f"it has more than {MAX_FOLDERS} entries")
     found = page.iterfind("{*}CommonPrefixes/{*}Prefix")

@@ -186,7 +186,7 @@ async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:
         found = SavedVolume(name=volume.name, node_id=volume.node_id)
         if (state := view.get(BackupState, volume.id)) is None:
             return replace(found, problem="it has no backups")
-        if state.plan.repository == CLUSTER and not offsite.applies(view, state):
+        if state.plan.repository == CLUSTER and not offsite.is_covered(view, state):
             return replace(found, problem="only the lost hosts had its backups, because there was no off-site copy")
         try:
             async with turns:

@@ -45,7 +45,7 @@ def require(folder: Path, space: int, memory: int) -> None:
     for what, needed, spare in (("disk space", space, spare_space(folder)), ("memory", memory, spare_memory())):
         if spare < needed:
             raise Postponed(
-                f"it needs {size_text(needed)} of {what}, but the host can spare {size_text(max(spare, 0))}"
+                f"it needs {size_text(needed)} of {what}, but the host has only {size_text(max(spare, 0))} available"
             )
 
 

@@ -77,7 +77,10 @@ class HostProofs:
             elif is_clean:
                 await self._carry_out(order)
             else:
-                self._report(order.id, result=ProofResult(ProofVerdict.POSTPONED, "an earlier proof cannot be removed"))
+                self._report(
+                    order.id,
+                    result=ProofResult(ProofVerdict.POSTPONED, "the host cannot clean up after an earlier proof"),
+                )
 
     async def _carry_out(self, order: ProofOrder) -> None:
         """The result follows the sweep, so nothing is left when a user hears of it."""

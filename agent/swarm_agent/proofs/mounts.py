@@ -59,7 +59,7 @@ def _inside(root: Path, subpath: str) -> Path:
     """A backup may hold a link to anywhere on the host."""
     path = Path(os.path.realpath(root / subpath))
     if not path.is_relative_to(os.path.realpath(root)):
-        raise VolumeError(f"the subpath {subpath} leaves its volume")
+        raise VolumeError(f"the subpath {subpath} points outside its volume")
     return path
 
 

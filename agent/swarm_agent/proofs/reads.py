@@ -61,7 +61,9 @@ class HostReads:
     async def read(self, order: ReadOrder, send: Send) -> None:
         """Carry out an order. An exec goes on until it is cancelled. Raises ClusterError, OSError."""
         if len(self._running) >= AT_ONCE:
-            raise headroom.Postponed(f"{AT_ONCE} commands already read backups here; end one, or try again later")
+            raise headroom.Postponed(
+                f"{AT_ONCE} commands are already reading backups on this host; end one, or try again later"
+            )
         waits: asyncio.Queue[bool] = asyncio.Queue()
         restic_memory.set_priority(restic_memory.ResticPriority.BACKUP, waits.put_nowait)  # restores go first
         telling = asyncio.create_task(_tell_waits(waits, send), name=f"waits of read {order.id}")

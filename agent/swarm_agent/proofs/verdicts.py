@@ -55,20 +55,22 @@ def without_control(trial: ServiceTrial, real: StartResult) -> ProofResult | Non
     """The failure that needs no control: the user has chosen the check, or the same service has got further before."""
     earlier = _REACHED.get(trial.earlier, Reach.ENDED) if trial.earlier is not None else Reach.ENDED
     if real.fault and trial.command:
-        source = f"; it is in the label {VERIFY_COMMAND}" if real.reach is Reach.RUNS else ""
+        source = f"; the command is in the label {VERIFY_COMMAND}" if real.reach is Reach.RUNS else ""
         return ProofResult(ProofVerdict.FAILED, real.fault + source, real.output)
     if real.fault and real.reach < earlier:
-        return ProofResult(ProofVerdict.FAILED, f"{real.fault}, unlike in an earlier proof", real.output)
+        return ProofResult(ProofVerdict.FAILED, f"{real.fault}, which did not happen in an earlier proof", real.output)
     return None
 
 
 def judge(trial: ServiceTrial, real: StartResult, control: StartResult, changes: Sequence[FileChanges]) -> ProofResult:
     if real.fault and real.reach < control.reach and not says_replicated(trial.task.service_labels):
         advice = f"if its data needs other hosts, set {VERIFY_COMMAND} or {VERIFY_START}"
-        return ProofResult(ProofVerdict.FAILED, f"{real.fault}, unlike on empty folders; {advice}", real.output)
+        return ProofResult(
+            ProofVerdict.FAILED, f"{real.fault}, which does not happen on empty folders; {advice}", real.output
+        )
     for volume in changes:
         if _began_anew(volume) and (volume.is_empty or len(volume.created) >= MANY):
-            return ProofResult(ProofVerdict.FAILED, f"the service began with new data: {_lacks(volume)}", real.output)
+            return ProofResult(ProofVerdict.FAILED, f"the service initialized new data: {_lacks(volume)}", real.output)
     if real.fault:
         verdict = ProofVerdict.STARTED if real.reach is Reach.RUNS else ProofVerdict.RESTORED
         advice = f"it may need the network or the host, see {VERIFY_COMMAND}"
@@ -85,7 +87,8 @@ def _began_anew(volume: FileChanges) -> bool:
 def _lacks(volume: FileChanges) -> str:
     files = counted(len(volume.created), "file")
     return (
-        f"the backup of {volume.name} lacks {files} that it makes in an empty folder ({listed(sorted(volume.created))})"
+        f"the backup of {volume.name} lacks {files} that the service creates in an empty folder "
+        f"({listed(sorted(volume.created))})"
     )
 
 
@@ -97,9 +100,9 @@ def _doubt(trial: ServiceTrial, real: StartResult, control: StartResult, changes
         return ""
     for volume in changes:
         if _began_anew(volume):
-            return f"it may have begun with new data: {_lacks(volume)}"
+            return f"the service may have initialized new data: {_lacks(volume)}"
         if len(volume.written) >= max(MANY, 0.9 * len(volume.initial)):
-            return f"it may have begun with new data: it wrote its first files in {volume.name} again"
+            return f"the service may have initialized new data: it wrote its initial files in {volume.name} again"
     if real.reach is Reach.RUNS:
         return f"it has no health check and no {VERIFY_COMMAND}"
     if control.reach is Reach.PASSED and not any(volume.is_touched for volume in changes):

@@ -61,7 +61,7 @@ async def observe(engine: Engine, container: str, wanted: Expectation, *, has_ow
         state = (await engine.get(dict[str, Any], f"/containers/{container}/json"))["State"]
         spent = _clock() - began
         if state.get("OOMKilled") and not has_own_limit:
-            raise Postponed("the service needs more memory than the host can spare")
+            raise Postponed("the service needs more memory than the host has available")
         if not state["Running"]:
             how = "ran out of memory" if state.get("OOMKilled") else f"ended with exit code {state['ExitCode']}"
             return StartResult(Reach.ENDED, spent, f"the service {how}", await _log(engine, container))

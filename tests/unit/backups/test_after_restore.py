@@ -82,7 +82,7 @@ async def test_a_start_on_a_mix_is_refused(cluster, is_undo):
         await asyncio.to_thread(volume_restore.refuse_mix, PlayingClient(cluster), ["db", "wal"])
 
     await cluster.update(replicas=0)
-    with pytest.raises(ClientError, match=r"data of another time.*--allow-mix"):
+    with pytest.raises(ClientError, match=r"wal.*--allow-mix"):
         await replace_data("db")
     await replace_data("wal")
 

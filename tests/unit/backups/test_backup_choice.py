@@ -61,7 +61,7 @@ def test_a_time_takes_the_newest_backup_up_to_it_and_never_a_later_one():
     backups, told = make_list("db", 9, 5, 3), []
     assert [backups.choose(it, told.append).id for it in ("2020-01-08", "latest", "db03")] == ["db05", "db09", "db03"]
     assert told == ["The newest backup up to 2020-01-08 23:59:59 +01:00 is db05 of 2020-01-05 04:00:04 +01:00."]
-    with pytest.raises(ClientError, match="the oldest listed one is of 2020-01-03"):
+    with pytest.raises(ClientError, match=r"oldest.*2020-01-03"):
         backups.choose("2020-01-02", ignore)
     with pytest.raises(ClientError, match='an age ends in "ago"'):
         backups.choose("2d", ignore)

@@ -144,7 +144,7 @@ async def test_a_volume_that_starts_empty_begins_a_new_series(bench):
 
 async def test_a_restore_needs_consent_for_the_present_generation(bench):
     await bench.backed_up("db")
-    assert "consent with ReplaceGeneration" in await bench.restore(status=409)
+    assert "ReplaceGeneration" in await bench.restore(status=409)
     assert "has changed since" in await bench.restore(ReplaceGeneration=0, status=409)
     assert not (await bench.restore(DryRun=True))["Job"]
     assert bench.orders() == []

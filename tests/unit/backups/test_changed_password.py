@@ -52,7 +52,7 @@ async def test_a_recovery_names_the_former_password(bench):
     await bench.call("POST", f"{V1}/volumes/db/backups/refresh")
     while (job := bench.state().job) is not None:
         await bench.finish(job.node_id, error=WRONG)
-    assert "set the label swarm.backup.password to password" in bench.state().outcomes[0].error
+    assert "swarm.backup.password to password" in bench.state().outcomes[0].error
 
 
 async def test_a_listing_ends_the_problem_after_the_key_was_added(bench):

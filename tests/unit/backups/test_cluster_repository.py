@@ -234,7 +234,7 @@ async def test_a_repository_is_only_begun_again_on_request_and_the_old_one_stays
     await owner.wipe()
     assert f"cannot fetch the backups of db from {peer.name}" in (await cluster.job("backups", Init=True)).error
     await peer.lose()
-    assert "although it held backups" in (await cluster.job("backups")).error
+    assert "swarm volume backup db --init" in (await cluster.job("backups")).error
     outcome = await cluster.job("backups", Init=True)
     await cluster.remove(third.name)
     await peer.start()
@@ -291,7 +291,7 @@ async def test_a_recovery_names_the_silent_host_that_may_have_the_only_backup(cl
     assert f"from {peer.name}" in (await cluster.job("backups/refresh", Node=third.name)).error
     await peer.lose()
     assert not (await cluster.job("backups/refresh", Node=third.name)).error
-    assert f"{peer.name} is down and may keep its backups" in (await planned())["Warnings"]
+    assert f"{peer.name} is down and may have backups of this volume" in (await planned())["Warnings"]
     await peer.start()
     assert not (await cluster.job("backups/refresh", Node=third.name)).error
     assert (await planned())["Snapshot"]["ID"] == snapshot.id
@@ -315,7 +315,7 @@ async def test_a_node_gets_only_the_repository_of_its_running_job(cluster, monke
     there = Source(peer.name, peer.name, peer.address)
     peer.backups.repositories.admit([RepositoryGrant("db", "job", one.name)])
     for host, name, job in ((other, "db", "job"), (one, "wal", "job"), (one, "db", "earlier"), (one, "..", "job")):
-        with pytest.raises(BackupError, match="does not admit"):
+        with pytest.raises(BackupError, match="not granted"):
             async with host.backups.repositories.visit(there, SyncOpen(name, job)):
                 pass
     with pytest.raises(BackupError, match="another node answers"):
@@ -334,7 +334,7 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough\n").decode()})
     await bench.plan_state(schedule="@hourly")
     await cluster.settle(3600, STATE)
-    first = survivors.state_backup(bench.store.view(), "host2")
+    first = survivors.find_state_backup(bench.store.view(), "host2")
     packs = [tmp_path / "old.zip", tmp_path / "new.zip"]
     (worker,) = {it.node_id for it in bench.state(STATE).copies} - {"host2"}
     assert state_files.pack(tmp_path / worker, packs[0])

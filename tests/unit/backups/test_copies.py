@@ -39,6 +39,6 @@ async def test_a_container_that_starts_during_each_pause_fails_the_copy(engine, 
         engine.add(f"db{len(engine.states) + 1}")
 
     monkeypatch.setattr(pause, "_pause_all", pause_and_start)
-    with pytest.raises(BackupError, match="container db3 ran during the last copy"):
+    with pytest.raises(BackupError, match="db3 ran"):
         await copies.make(engine.client, {"data": folders}, tmp_path, 60, lambda _: None)
     assert not engine.paused()

@@ -46,7 +46,7 @@ async def test_a_copy_job_and_a_new_volume_avoid_a_full_owner(site, bench):
     await bench.change(BackupState, "db", copies=list_copies("host1", "host3"))
     await fill(bench, "host1")
     await fill(bench, "host3", full=False)
-    source = replication.best_source(bench.store.view(), bench.state(), bench.volume())
+    source = replication.choose_source(bench.store.view(), bench.state(), bench.volume())
     assert (source, (await bench.restore(To="copy"))["Hostname"]) == ("host3", "host3")
 
 
@@ -61,7 +61,7 @@ async def test_an_error_names_the_full_host_and_does_not_blame_the_backup(site, 
 
 async def test_the_advice_after_a_failed_restore_of_a_set_restores_the_set(site, bench):
     job = Job(node_id="host1", snapshot=bench.state().last, partner_jobs={"wal": "other"})
-    assert "--together" in findings.after_failure(bench.store.view(), bench.state(), bench.volume(), job)
+    assert "--together" in findings.suggest_other_backup(bench.store.view(), bench.state(), bench.volume(), job)
 
 
 @pytest.mark.parametrize(("full", "cause"), [(False, "reports no full disk"), (True, "has no reserve left")])

@@ -161,10 +161,10 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     assert (numbers(bench), numbers(bench, STATE), site.problem()) == ([3, 1], [2, 1], "")
 
     # The former cluster returns. It knows only itself as a writer.
-    setting = offsite.required(bench.store.view())
+    setting = offsite.require_setting(bench.store.view())
     await bench.change(type(setting), setting.id, writers=setting.writers[:1], claimed_at="2001-01-01T00:00:00Z")
     before = sorted((tmp_path / "far").rglob("*"))
-    with pytest.raises(ClientError, match="so this one writes nothing"):
+    with pytest.raises(ClientError, match="swarm offsite resume here"):
         await site.run("sync")
     assert sorted((tmp_path / "far").rglob("*")) == before
 
@@ -207,7 +207,7 @@ async def test_losses_on_the_server_are_mended_or_named(site, bench, server, tmp
 
     await site.copied()
     shutil.rmtree(far)
-    with pytest.raises(ClientError, match=r"although it held backups.*--init"):
+    with pytest.raises(ClientError, match="swarm offsite sync --init"):
         await site.run("sync")
     assert (site.status()["db"].last, far.exists()) == (None, False)
     assert "is in step" in await site.run("sync", "--init")
@@ -230,7 +230,7 @@ async def test_a_drained_manager_copies_for_the_workers_and_from_another_reposit
     (tmp_path / "other").write_text("another password")
     with pytest.raises(ClientError, match="not that of the state backups"):
         await site.run("set", server[0], "--keys-file", tmp_path / "keys", "--password-file", tmp_path / "other")
-    assert "turn it off first" in await bench.call("POST", f"{V1}/state-backups", status=409)
+    assert "swarm offsite off" in await bench.call("POST", f"{V1}/state-backups", status=409)
     await site.run("off")
     await bench.call("POST", f"{V1}/state-backups")
     with pytest.raises(ClientError, match="state backups of another cluster"):

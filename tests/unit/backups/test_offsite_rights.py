@@ -109,7 +109,7 @@ def test_the_rights_are_named(server, statements, options, protection, summary):
 def test_an_object_lock_alone_is_no_protection_because_it_ends_for_old_files(server):
     bucket = Bucket(server, [LIST, WRITE | {"Action": ["s3:*"]}])
     server.run_client("retention", "set", "--default", "compliance", "30d", bucket.alias)
-    assert "holds only recent files" in bucket.probe().summary
+    assert "protects only recent files" in bucket.probe().summary
 
 
 async def test_keys_that_cannot_delete_a_lock_are_refused(site, bench, server, tmp_path, tmp_path_factory):
@@ -171,7 +171,7 @@ async def test_with_append_only_keys_the_backups_expire_from_elsewhere(site, ben
     await site.back_up("one")
     await bench.store.update(lambda tx: levels.raise_to(tx, 6))
     said = await site.set(bucket.address, bucket.keys)
-    assert "is protected" in said and "expires none off the site" in said
+    assert "is protected" in said and "retention does not apply" in said
     await site.back_up("two")
     await site.copied()
     assert (len(bench.state().snapshots), numbers(bench), site.problem()) == (1, [2, 1], "")

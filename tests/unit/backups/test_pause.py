@@ -41,14 +41,14 @@ async def test_only_the_running_writers_are_paused(engine, paused, tmp_path):
     ids=["unpaused", "restarted", "another writer", "killed", "removed"],
 )
 async def test_a_writer_that_did_not_hold_still_spoils_the_copy(engine, paused, meanwhile, error):
-    with pytest.raises(BackupError, match=f"container {error} during the last copy"):
+    with pytest.raises(BackupError, match=f"container {error}"):
         async with paused():
             meanwhile(engine)
     assert not engine.paused()
 
 
 async def test_a_slow_copy_is_given_up(engine, paused):
-    with pytest.raises(BackupError, match=r"a pause of more than 0\.1 s"):
+    with pytest.raises(BackupError, match=r"0\.1 s.*swarm\.backup\.max_pause"):
         async with paused(0.1):
             await asyncio.Event().wait()
     assert engine.calls == [("pause", "db"), ("unpause", "db")]

@@ -45,7 +45,7 @@ def test_the_server_may_name_the_buckets_region():
     [
         (200, LIST.format("true"), "more than 1000"),
         (200, "no XML", "syntax"),
-        (200, "<html/>", "no list"),
+        (200, "<html/>", "bucket listing"),
         (302, "", "302"),
     ],
 )

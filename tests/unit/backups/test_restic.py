@@ -261,7 +261,7 @@ def in_bucket(server, path, keys, folder):
 async def test_a_wrong_key_is_named_at_once(server, wrong, tmp_path):
     with in_bucket(server, "backups/db", s3.KEYS.replace(wrong, "mistyped"), tmp_path) as place:
         async with asyncio.timeout(restic_module.OPEN_SECONDS / 2):
-            with pytest.raises(BackupError, match="does not accept the keys") as error:
+            with pytest.raises(BackupError, match=r"accept.*swarm\.backup\.keys") as error:
                 await Restic(place).snapshots()
     assert not isinstance(error.value, NoRepository)
 
@@ -273,7 +273,7 @@ async def test_keys_for_a_prefix_create_a_repository_or_name_the_way_to_one(serv
     path = f"backups/app/{version}"
     with in_bucket(server, path, s3.KEYS, tmp_path) as whole, in_bucket(server, path, s3.PREFIX_KEYS, tmp_path) as part:
         if version == "bookworm":
-            with pytest.raises(BackupError, match="limited to a prefix; run restic init"):
+            with pytest.raises(BackupError, match="run restic init"):
                 await Restic(part).init()
             await Restic(whole).init()
         else:

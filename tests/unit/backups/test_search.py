@@ -149,7 +149,9 @@ async def test_a_dump_is_not_passed_over_for_older_files(bench, backup):
 
 async def test_a_failed_place_stops_a_recovery_unless_the_last_backup_was_found(bench, backup):
     older = replace(later(backup, "a"), number=0)
-    assert "on host3 did not answer in full: no disk" in await search(bench, {"host2": [older], "host3": "no disk"})
+    assert "on host3 could not be read completely: no disk" in await search(
+        bench, {"host2": [older], "host3": "no disk"}
+    )
     assert not await search(bench, {"host2": [backup], "host3": "no disk"})
     assert "no disk" in (await planned(bench))["Warnings"][0]
 
@@ -218,7 +220,7 @@ async def test_a_move_and_a_removal_name_the_backups_that_stay(bench, backup):
     await bench.change(Volume, "db", node_id="host2", hostname="host2", generation=2)
     assert "MoveWarning" not in await bench.call("GET", f"{V1}/volumes/db")
     said, _ = await swarmctl(bench, "handover host1", lambda _: asyncio.sleep(0.5))
-    assert stay in said and "it has no others" in said and "no backup depends" not in said
+    assert stay in said and "no other backups" in said and "no backup depends" not in said
 
 
 async def test_one_backup_follows_a_move_that_left_the_last_one_behind(bench, backup):

@@ -111,7 +111,7 @@ async def test_after_all_hosts_are_lost_the_off_site_copy_serves_and_keeps_that_
 
     (site.folder / "far").rename(site.folder / "away")
     said, _ = await swarmctl(bench, "recover host1 --empty --yes", site.until)
-    assert "the off-site copy did not answer" in said and bench.volume().generation == 1
+    assert "the off-site copy could not be read" in said and bench.volume().generation == 1
     (site.folder / "away").rename(site.folder / "far")
     said, error = await swarmctl(bench, "recover host1 --yes", site.until)
     assert (error, restored_text(site)) == ("", "new") and "in the off-site copy" in said

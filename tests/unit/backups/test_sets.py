@@ -42,7 +42,7 @@ def list_restored(cluster):
 
 
 async def test_a_restore_of_one_volume_of_a_running_service_needs_a_choice(cluster):
-    with pytest.raises(ClientError, match=r"Service app would run on that mix.*--together.*--allow-mix"):
+    with pytest.raises(ClientError, match=r"Service app .*--together.*--allow-mix"):
         await cluster.type("restore db --yes")
     assert "stop the service" in await cluster.restore(ReplaceGeneration=1, status=409)
     assert list_restored(cluster) == [None, None]
@@ -104,7 +104,7 @@ async def test_copies_of_partners_come_from_one_set_unless_a_backup_is_named(clu
     def choose_number(source, term):
         return backup_reads.plan_copy(jobs, source, "wal", term).backup.number
 
-    monkeypatch.setattr(backup_reads, "_begin", Mock())  # the bench has no streams
+    monkeypatch.setattr(backup_reads, "_start_reading", Mock())  # the bench has no streams
     jobs = backup_jobs.Jobs(PlayingClient(cluster))
     choices = (("db", ""), ("wal", ""), ("db", cluster.made[2].id[:8]))
     assert [await asyncio.to_thread(choose_number, *it) for it in choices] == [2, 2, 3]
@@ -119,13 +119,13 @@ async def test_the_newest_backup_is_not_chosen_from_an_outdated_list(cluster, te
 
 async def test_each_volume_needs_its_own_consent(cluster):
     assert "volume wal" in await cluster.restore(**TOGETHER | {"PartnerGenerations": {}}, status=409)
-    assert "exclude each other" in await cluster.restore(**TOGETHER, To="copy", status=400)
+    assert "--to, --together and --allow-mix" in await cluster.restore(**TOGETHER, To="copy", status=400)
     assert cluster.state().job is None
 
 
 @pytest.mark.parametrize("cluster", [5], indirect=True)
 async def test_together_needs_its_level(cluster):
-    with pytest.raises(ClientError, match="on all hosts"):
+    with pytest.raises(ClientError, match=r"--together .*0\.8"):
         await cluster.type("restore db --together --yes")
 
 
@@ -134,7 +134,7 @@ async def test_together_needs_its_level(cluster):
 async def test_a_recovery_takes_the_newest_complete_set(cluster, flag, numbers):
     await cluster.power("host1", "down")
     output = await cluster.type(f"recover host1 --yes {flag}")
-    assert ("not saved at the same instant" if flag else "to give each volume its newest backup") in output
+    assert ("not backed up at the same instant" if flag else "to give each volume its newest backup") in output
     assert list_restored(cluster) == numbers
 
 

@@ -198,5 +198,5 @@ def test_the_plan_shows_that_a_mount_is_read_only():
 def test_a_drain_names_a_service_that_cannot_follow_a_shared_volume():
     services = deployed({"fixed": on("host1"), "free": {}}).all_services
     [warning] = list_pinned_guests([{"Name": "data", "Services": ["s_fixed", "s_free"]}], services)
-    assert warning.startswith("s_fixed is fixed to host1")
+    assert warning.startswith("s_fixed is pinned to host1")
     assert list_pinned_guests([{"Name": "data", "Services": ["s_fixed"]}], services) == []

@@ -92,7 +92,7 @@ async def test_a_deploy_key_runs_a_job_and_a_view_key_lists_the_runs(cli, keyed)
 
 async def test_an_active_run_is_replaced_only_on_request(cli):
     assert "is not a job" in await cli("job run web", code=1)
-    assert "it goes on" in await cli("job run report --timeout 1", code=1)
+    assert "after 1 s" in await cli("job run report --timeout 1", code=1)
     assert "--replace" in await cli("job run report", code=1)
     assert "run 2" in await cli("job run report --replace --detach")
 

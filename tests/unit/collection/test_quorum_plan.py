@@ -68,7 +68,7 @@ def test_a_higher_term_beats_a_longer_log_and_a_worker_that_only_a_survivor_reac
         ({"h1": manager(1, observed(2, Presence.AGENT, position(2, has_leader=True)))}, "h2 answers another manager"),
         ({"h1": manager(1, observed(2, Presence.AGENT, position(2, index=51)))}, "may have a newer state than h1"),
         ({"h1": manager(1, observed(2, Presence.AGENT))}, "may have a newer state than h1"),
-        ({"h1": manager(1), "h2": manager(2, observed(3, Presence.AGENT, position(3)))}, "most managers run"),
+        ({"h1": manager(1), "h2": manager(2, observed(3, Presence.AGENT, position(3)))}, "a majority of the managers"),
         ({"h1": manager(1), "h2": host(2, state="locked", node_id="")}, "h2 is locked"),
         ({"h1": manager(1), "h2": host(2, state="stopped", node_id="")}, "systemctl start swarm-agent"),
         ({"h1": host(1, state="old")}, "--force-new-cluster"),
@@ -116,7 +116,7 @@ def test_a_reinstalled_host_stays_in_the_inventory_and_a_machine_without_an_agen
     found = plan({"h1": manager(1, observed(3, Presence.MACHINE)), "h2": empty}, ADDRESSES)
     assert "n2" in found["lost"] and "h2" not in found["lost_hosts"]
     text = "\n".join(found["lines"])
-    assert "h2 runs, but is no member" in text and "a machine answers at 10.0.0.3" in text
+    assert "h2 runs, but is no longer a member" in text and "a machine answers at 10.0.0.3" in text
 
 
 def test_the_consent_does_not_cover_a_host_that_was_lost_after_it():
@@ -175,4 +175,7 @@ def test_a_node_waits_for_its_replacement_if_no_survivor_can_take_its_volume(fie
 def test_the_plan_names_a_newer_backup_that_only_lost_hosts_have():
     volume = VolumeAtRisk(name="data", node_id="n3", last_time=rfc3339(NOW * SECOND), last_hosts=["h2", "h3"], **BACKUP)
     text = "\n".join(plan({"h1": manager(1, volumes=[volume])}, ADDRESSES)["lines"])
-    assert "last backup, of 2027-01-15T08:00:00Z, only on h2, h3" in text and "or a newer one" not in text
+    assert (
+        "last backup, of 2027-01-15T08:00:00Z, is known to exist only on h2, h3" in text
+        and "or a newer one" not in text
+    )

@@ -99,7 +99,7 @@ class Cluster:
 
 def test_an_anonymous_volume_is_a_cost_of_its_own():
     findings = list(lost_folders(Cluster(), "n"))
-    assert "db loses what it has in /data," in refusal("a", findings, ["volume"])
+    assert "db loses its data in /data," in refusal("a", findings, ["volume"])
     assert refusal("a", findings, ["data"]) == ""
 
 

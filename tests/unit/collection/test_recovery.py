@@ -149,7 +149,7 @@ async def keep_away(hosts, constraint):
 async def test_a_service_that_avoided_the_lost_host_avoids_its_successor(hosts, before, after):
     await keep_away(hosts, before)
     assert (
-        f"Service away ({before}) is kept off the host that replaces host1."
+        f"Service away ({before}) is excluded from the host that replaces host1."
         in (await hosts.plan(successors=NEW))["lines"]
     )
     await hosts.run(successors=NEW)
@@ -163,7 +163,7 @@ async def test_a_service_may_stay_on_the_successor_of_several_hosts(hosts):
     merging = Recovery(hosts, [LOST, "other"], successors={**NEW, "other": "host3"}, timeout=3)
     await asyncio.to_thread(merging.run)
     assert hosts.constraints("away") == ["node.hostname!=host1"]
-    assert "service away was kept off host1, but may run on host3" in merging.warnings[0]
+    assert "service away was excluded from host1, but may run on host3" in merging.warnings[0]
 
 
 async def test_it_continues_after_an_interruption_at_any_write(hosts):
@@ -292,7 +292,7 @@ async def test_a_report_without_a_quorum_knows_what_the_survivors_lack(hosts):
     assert (found.last_time, found.last_hosts) == (last.time, ["host1"])
 
 
-@pytest.mark.parametrize(("error", "said"), [("", "A new state backup"), ("disk full", "no new backup: disk full")])
+@pytest.mark.parametrize(("error", "said"), [("", "A new state backup"), ("disk full", "backup failed: disk full")])
 async def test_the_state_is_backed_up_without_the_lost_node(hosts, monkeypatch, error, said):
     bench, finish = hosts.bench, hosts.bench.finish
     await bench.store.update(lambda tx: levels.raise_to(tx, 4))

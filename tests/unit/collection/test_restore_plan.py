@@ -49,10 +49,12 @@ def test_the_plan_lists_who_can_log_in():
         AccessKey(name="ci", grant=Grant(role="deploy", stacks=["blog", "shop"])),
         AccessKey(name="expired", grant=Grant(stacks=["blog"]), expires_at="2030-01-01T08:59:59Z"),
     ]
-    assert [line for line in plan(access_keys=keys, page_tokens=["wall"])["lines"] if "let in" in line] == [
-        "Access key anna is let in, with the role view for blog.",
-        "Access key ci is let in, with the role deploy for blog, shop.",
-        "These tokens of the web page are let in: wall.",
+    assert [
+        line for line in plan(access_keys=keys, page_tokens=["wall"])["lines"] if "log in" in line or "wall" in line
+    ] == [
+        "Access key anna can log in, with the role view for blog.",
+        "Access key ci can log in, with the role deploy for blog, shop.",
+        "These tokens of the web page are valid: wall.",
     ]
 
 
@@ -93,7 +95,7 @@ def test_a_living_original_allows_only_a_trial():
     [
         ({"floating": ["192.0.2.10"]}, "floating address 192.0.2.10 is not kept"),
         ({"unknown_volumes": ["wiki"]}, "swarmctl volume restore wiki ID"),
-        ({"unlisted": ["cannot list it"]}, "newer than the state may be missing here: cannot list it"),
+        ({"unlisted": ["cannot list it"]}, "newer than the state backup may be missing here: cannot list it"),
         ({"autolock": True}, "Autolock stays on"),
         ({"names": [SavedName(name="shop.test", not_after=1)]}, "certificate of shop.test has expired"),
         ({"subnets": ["10.9.0.0/24"]}, "new has an address in 10.9.0.0/24"),

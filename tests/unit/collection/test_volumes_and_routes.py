@@ -148,7 +148,7 @@ async def test_only_consent_removes_the_owner_of_a_volume(cluster, module):
 
 async def test_a_drain_waits_for_a_used_volume_and_warns_about_an_unused_one(cluster, module):
     drain = {"name": "second", "availability": "drain", "wait_timeout": 0}
-    assert "data stay on second" in warned(await module("swarm_node", **drain))
+    assert "data stays on second" in warned(await module("swarm_node", **drain))
     await module("swarm_service", name="db", image="db", mounts=DATA, wait=False)
     assert "is not drained after 0 s; last seen: volume data" in (await module("swarm_node", **drain))["msg"]
 

@@ -78,7 +78,7 @@ def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> 
         ("init 127.0.0.1:2", "For a second cluster, add --cluster NAME"),
         ("init 127.0.0.1:1 --no-router", "Set swarm_router to false"),
         ("init 127.0.0.1:1 --managers 3", "needs at least 3 servers"),
-        ("init --cluster ../up 127.0.0.1:1", "cannot name a cluster"),
+        ("init --cluster ../up 127.0.0.1:1", "not a valid cluster name"),
         ("init --cluster new", "name the servers"),
         ("host add one", "already one of the managers"),
         ("host add 127.0.0.1:2", "cannot log in to 127.0.0.1:2"),

@@ -168,7 +168,7 @@ async def test_a_backup_whose_top_is_a_link_gives_no_file_of_the_host(site, tmp_
     with repository.opened(Access(str(tmp_path / "backups/db"), b"hunter2", b""), tmp_path) as opened:
         await Restic(opened).backup(outside, "db", replace(saved, job="other", number=saved.number + 1))
     for words in (("fetch", "db", ".", "-o", tmp_path / "fetched"), ("restore", "db", "--to", "new")):
-        with pytest.raises(ClientError, match="does not hold what its tags say"):
+        with pytest.raises(ClientError, match="does not match its tags"):
             await site.run("volume", *words)
 
 

@@ -233,7 +233,7 @@ async def test_a_database_that_quietly_begins_anew_fails_the_proof(with_rows):
     await with_rows.save()
     outcome = await with_rows.verify()
     assert outcome.verdict == "failed"
-    assert "the service began with new data" in outcome.reason
+    assert "the service initialized new data" in outcome.reason
 
 
 async def test_a_check_that_needs_the_network_or_is_missing_gives_a_weaker_result(with_rows, bench):
@@ -306,7 +306,7 @@ async def test_a_proof_yields_when_room_or_memory_is_short(cluster, bench, monke
     await cluster.back_up()
     with monkeypatch.context() as patch:
         patch.setattr(headroom, "limit_of", lambda resource, room: room.total)
-        assert "of disk space, but the host can spare 0 B" in (await cluster.verify()).reason
+        assert "of disk space, but the host has only 0 B" in (await cluster.verify()).reason
     started = await bench.verify()
     await cluster.until(lambda: cluster.docker("ps", "-q"))
     monkeypatch.setattr(headroom, "MEMORY_RESERVE", 1 << 50)

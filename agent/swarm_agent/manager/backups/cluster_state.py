@@ -22,7 +22,7 @@ MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter
 
 
 def plan_in(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
-    """The plan that these labels ask for; None without labels. Raises BadRequest, FailedPrecondition."""
+    """Return the plan that these labels ask for; None without labels. Raises BadRequest, FailedPrecondition."""
     for name in labels:
         if name in (BEFORE, COMMAND, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
             raise BadRequest(f"label {name} has no effect on state backups")
@@ -39,22 +39,24 @@ def plan_in(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
     return plan
 
 
-def coverage(plan: BackupPlan) -> plans.Coverage:
+def make_coverage(plan: BackupPlan) -> plans.Coverage:
     return plans.Coverage("", plan, (STATE,))
 
 
 def uses(view: Reader) -> dict[str, plans.Coverage]:
-    """All that is backed up, by name."""
+    """Return the backup coverage of each volume and of the cluster's state, by name."""
     state = view.get(BackupState, STATE)
-    return (plans.uses(view) if view.all(Volume) else {}) | ({STATE: coverage(state.plan)} if state else {})
+    return (plans.uses(view) if view.all(Volume) else {}) | ({STATE: make_coverage(state.plan)} if state else {})
 
 
-def as_volume(view: Reader, state: BackupState) -> Volume:
-    """A record that is never stored. Its owner is a manager, if possible one with room and the earlier backups."""
+def make_state_volume(view: Reader, state: BackupState) -> Volume:
+    """Return a volume record for the cluster's state. It is never stored.
+
+    Its owner is a manager, if possible one with free disk space and the earlier backups."""
     holders = {it.hostname for it in state.copies}
     folder_host = state.last.hostname if state.last else None
 
-    def rank(node: Node) -> tuple[bool | str, ...]:
+    def rank_node(node: Node) -> tuple[bool | str, ...]:
         return (
             node_is_lost(node),
             disk_is_full(node),
@@ -65,20 +67,20 @@ def as_volume(view: Reader, state: BackupState) -> Volume:
             node.id,
         )
 
-    manager = min(view.find(Node, manages="yes"), key=rank, default=None)
+    manager = min(view.find(Node, manages="yes"), key=rank_node, default=None)
     owner = manager.id if manager is not None else ""
     return Volume(id=STATE, name=STATE, state=VolumeState.READY, node_id=owner, hostname=records.hostname(view, owner))
 
 
 def subject(view: Reader, id_: str) -> Volume | None:
-    """What the BackupState of this id is about."""
+    """Return the volume that the BackupState with this id belongs to. The cluster's state counts as a volume."""
     if id_ != STATE:
         return view.get(Volume, id_)
-    return as_volume(view, state) if (state := view.get(BackupState, STATE)) is not None else None
+    return make_state_volume(view, state) if (state := view.get(BackupState, STATE)) is not None else None
 
 
 def find_subject(view: Reader, name: str) -> Volume:
-    """Raises NotFound, Conflict."""
+    """Return the volume with this name, or the one for the cluster's state. Raises NotFound, Conflict."""
     found = subject(view, STATE) if name == STATE else records.find_volume(view, name)
     if found is None:
         raise Conflict("the cluster has no state backups", remedy="turn them on with swarm state set")

@@ -45,7 +45,8 @@ def _refuse_mix(view: Reader, volume: Volume) -> None:
     partners = [partner.name for _, partner in sets.list_partners(view, volume)]
     if services := sets.list_active_services(view, volume.name, partners):
         raise Conflict(
-            f"{volume.name} would get its former data, but {', '.join(partners)}, which is saved with it, would have "
+            f"{volume.name} would get its former data, but {', '.join(partners)}, which is backed up with it, "
+            f"would have "
             f"data of another time. Service {', '.join(services)} would run on that mix, so nothing was changed. "
             "Stop the service, adopt the copy of each volume, and start it again. Or add --allow-mix"
         )

@@ -12,7 +12,7 @@ from swarm_agent.store.tx import Tx
 from swarm_client.rules.keep_rules import GRACE_DAYS, is_lowered, merge_keep
 
 
-def plan_in_force(state: BackupState) -> BackupPlan:
+def get_effective_plan(state: BackupState) -> BackupPlan:
     """Return the plan with the retention rules that apply now."""
     if state.former_keep is None:
         return state.plan
@@ -23,11 +23,11 @@ def remember_rules(tx: Tx, before: BackupState, state: BackupState) -> BackupSta
     """Return the state with the rules of `before` if its plan has lowered them."""
     if not is_lowered(before.plan.keep, state.plan.keep) or levels.current(tx) < V0_8:
         return state
-    return replace(state, former_keep=FormerKeep(keep=plan_in_force(before).keep, lowered_at=tx.now))
+    return replace(state, former_keep=FormerKeep(keep=get_effective_plan(before).keep, lowered_at=tx.now))
 
 
 def drop_outdated_rules(state: BackupState, now: str) -> BackupState:
-    """Return the state without its former rules if their time is over, or if the plan keeps as much again."""
+    """Return the state without its former retention rules if they have expired, or the plan keeps as much again."""
     if (former := state.former_keep) is None:
         return state
     is_recent = seconds_between(former.lowered_at, now) < GRACE_DAYS * 86400

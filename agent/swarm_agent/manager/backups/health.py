@@ -1,4 +1,4 @@
-"""Whether a volume's backups work. It reads only the store, so a backup is also overdue if no leader ever starts it."""
+"""Assesses a volume's backups. It reads only the store, so a backup is also overdue if no leader ever starts it."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ GRACE_WHILE_RUNNING = 12 * GRACE
 
 
 def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
-    """`now`: nanoseconds since the epoch."""
+    """Return the health of a volume's backups. `now` is in nanoseconds since the epoch."""
     state = view.get(BackupState, volume_id)
     if state is None:
         return BackupHealth()
     running = state.job is not None and state.job.action is JobAction.BACKUP
-    owed, coming = due_after(state, state.covered_to), due_after(state, rfc3339(now))
+    owed, coming = find_next_due(state, state.covered_to), find_next_due(state, rfc3339(now))
     # A retry does not hide that the backup is overdue.
     overdue = owed is not None and now > owed + (GRACE_WHILE_RUNNING if running and not state.failure else GRACE)
-    uncopied = replication.problem(state)
+    uncopied = replication.describe_problem(state)
     volume = subject(view, volume_id)
     if refused := passwords.problem(state, volume.name if volume else volume_id):
         word, problem = "failed", refused
@@ -51,20 +51,20 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
         schedule=state.plan.schedule,
         next_at=rfc3339(coming) if coming is not None else "",
         problem=problem,
-        warning=_warning(view, state, volume) if volume else "",
+        warning=_describe_risks(view, state, volume) if volume else "",
     )
 
 
-def _warning(view: Reader, state: BackupState, volume: Volume) -> str:
-    """Why a backup that succeeded may not bring the data back."""
+def _describe_risks(view: Reader, state: BackupState, volume: Volume) -> str:
+    """Return why a backup that succeeded may not bring the data back."""
     found = found_on(view, volume.node_id, volume.name)
     users = services_of(view, volume.name) if found is not None and found.beside and not state.plan.command else []
     folders = sorted({folder for service in users for folder in folders_outside(view, service, volume)})
     lacks = f"the backups lack {', '.join(folders)}, which is in an anonymous volume" if folders else ""
-    of_places = places.warning(state, volume.hostname), replication.warning(view, state, volume)
+    of_places = places.describe_risk(state, volume.hostname), replication.describe_risk(view, state, volume)
     return "; ".join(filter(None, (lacks, *of_places, describe_borrowed(view, volume))))
 
 
-def due_after(state: BackupState, time: str) -> int | None:
-    """The first scheduled time after this one; None without a schedule."""
+def find_next_due(state: BackupState, time: str) -> int | None:
+    """Return the first scheduled time after this one; None without a schedule."""
     return Schedule.parse(state.plan.schedule).next_after(parse_rfc3339(time)) if state.plan.schedule else None

@@ -43,23 +43,23 @@ OUTCOMES = 5  # kept for clients that wait for a job
 
 
 class Busy(Conflict):
-    """The volume has another job, it moves, or its task is starting. That ends by itself."""
+    """A temporary obstacle: the volume has another job, it is moving, or its task is starting."""
 
 
 class HasJob(Busy):
-    """Commands wait for the other job."""
+    """The volume has another job. Commands wait for that job."""
 
     kind = BUSY
 
 
 class TaskIsStarting(Busy):
-    """Commands wait for the task."""
+    """The volume's task is starting. Commands wait for the task."""
 
     kind = STARTING
 
 
 def state_of(view: Reader, volume: Volume) -> BackupState:
-    """Raises Conflict if no service has ever given the volume a repository."""
+    """Return the volume's backup state. Raises Conflict if no service has ever given the volume a repository."""
     state = view.get(BackupState, volume.id)
     if state is None:
         raise Conflict(f"volume {volume.name} has no backups; give its service the labels {REPOSITORY} and {PASSWORD}")
@@ -70,7 +70,7 @@ def is_lost(view: Reader, node_id: str) -> bool:
     return node_is_lost(view.get(Node, node_id))
 
 
-def begin(tx: Tx, volume: Volume, job: Job) -> None:
+def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
     """Give the volume this job. It replaces a copy job, and the job of a lost host. Raises Conflict."""
     state = state_of(tx, volume)
     if state.job is not None and state.job.action is not JobAction.COPY:
@@ -80,9 +80,9 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
                 f"volume {volume.name} is busy with a {state.job.action} on {host}; "
                 f"wait, or end it with swarm volume backup {volume.name} --cancel"
             )
-        state = ended(state, tx.now, f"{host} is down")
+        state = end_job(state, tx.now, f"{host} is down")
     try:
-        plans.access(tx, places.plan_of(state, job.repository), volume.name)
+        plans.access(tx, places.find_plan(state, job.repository), volume.name)
     except ValueError as error:
         raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
     if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
@@ -91,15 +91,15 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
     if job.action is JobAction.BACKUP and state.id == STATE and levels.current(tx) >= V0_8:
         state = replace(state, changes=digest_changes(tx))
     if job.offsite or (job.snapshot is not None and job.snapshot.offsite):
-        offsite.required(tx)
+        offsite.require_setting(tx)
         job = replace(job, offsite=True)
     else:
-        job = replication.with_peers(tx, places.as_read_by(state, job), volume, job)
+        job = replication.assign_peers(tx, places.as_read_by(state, job), volume, job)
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
 
 
 def next_number(state: BackupState) -> int:
-    return 1 + max([places.highest_number(state), *(it.number for it in offsite.copy_of(state).snapshots)])
+    return 1 + max([places.find_highest_number(state), *(it.number for it in offsite.copy_of(state).snapshots)])
 
 
 def start_backup(
@@ -120,7 +120,7 @@ def start_backup(
     group = [find_subject(tx, name) for name in use.together] if use is not None else [volume]
     for member in group:
         _check_source(tx, member, volume.node_id)
-    container = _container(tx, volume, use) if plan.command else ""
+    container = _find_container(tx, volume, use) if plan.command else ""
     job = Job(
         id=new_id(rng), action=JobAction.BACKUP, node_id=volume.node_id, started_at=tx.now, container_id=container
     )
@@ -131,7 +131,9 @@ def start_backup(
             tx.update(replace(state, saved_with=others, former_keep=None if expire_now else state.former_keep))
     for member in group:
         # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
-        begin(tx, member, replace(job, may_create=init or places.may_be_missing(state_of(tx, member), volume.hostname)))
+        begin_job(
+            tx, member, replace(job, may_create=init or places.may_be_missing(state_of(tx, member), volume.hostname))
+        )
     return Started(job=job.id, volumes=[member.name for member in group], hostname=volume.hostname)
 
 
@@ -146,7 +148,7 @@ def _check_source(view: Reader, volume: Volume, node_id: str) -> None:
         raise Conflict(f"volume {volume.name} is not on the same host as the other volumes of its task")
 
 
-def _container(tx: Tx, volume: Volume, use: plans.Coverage | None) -> str:
+def _find_container(tx: Tx, volume: Volume, use: plans.Coverage | None) -> str:
     for task in tx.find(Task, volume=volume.name):
         ours = use is not None and task.service_id == use.service_id and task.node_id == volume.node_id
         if ours and is_live(task) and is_running(task):
@@ -166,19 +168,19 @@ def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Sta
     stayed = places.is_unplaced(state) and node.id != volume.node_id  # the folder may be on the owner's own disk
     if state.plan.repository == CLUSTER:
         stayed = node.id != volume.node_id and all(it.node_id == volume.node_id for it in state.copies)
-    begin(tx, volume, replace(job, may_create=stayed or places.may_be_missing(state, host)))
+    begin_job(tx, volume, replace(job, may_create=stayed or places.may_be_missing(state, host)))
     return Started(job=job.id, volumes=[volume.name], hostname=host)
 
 
 def start_offsite_listing(tx: Tx, volume: Volume, rng: random.Random, former: str = "") -> Started:
     """Let a manager read the off-site copy of the volume's repository, or of a `former` one. Raises Conflict."""
-    state, managers = state_of(tx, volume), offsite.managers(tx)
-    if not offsite.applies(tx, replace(state, plan=places.plan_of(state, former))):
+    state, managers = state_of(tx, volume), offsite.rank_managers(tx)
+    if not offsite.is_covered(tx, replace(state, plan=places.find_plan(state, former))):
         raise Conflict(f"the backups of volume {volume.name} have no off-site copy", remedy="see swarm offsite status")
     if not managers:
         raise Conflict("all managers are down")
     job = Job(id=new_id(rng), action=JobAction.LIST, node_id=managers[0].id, started_at=tx.now, offsite=True)
-    begin(tx, volume, replace(job, may_create=not offsite.copy_of(state).held, repository=former))
+    begin_job(tx, volume, replace(job, may_create=not offsite.copy_of(state).held, repository=former))
     return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, job.node_id))
 
 
@@ -186,9 +188,9 @@ def start_copy(tx: Tx, volume: Volume, rng: random.Random) -> None:
     """Start a copy job if the repository needs one. It needs no secret, so it also works after the service is gone."""
     state = tx.get(BackupState, volume.id)
     if state is not None and replication.needs_copy(tx, state, volume, tx.now):
-        node_id = replication.best_source(tx, state, volume)
+        node_id = replication.choose_source(tx, state, volume)
         job = Job(id=new_id(rng), action=JobAction.COPY, node_id=node_id, started_at=tx.now)
-        tx.update(replace(state, job=replication.with_peers(tx, state, volume, job)))
+        tx.update(replace(state, job=replication.assign_peers(tx, state, volume, job)))
 
 
 def cancel(tx: Tx, volume: Volume) -> None:
@@ -197,14 +199,16 @@ def cancel(tx: Tx, volume: Volume) -> None:
     if job is None:
         raise Conflict(f"volume {volume.name} has no running backup or restore")
     if job.committed:
-        raise Conflict(f"the restored data is already that of volume {job.to or volume.name}")
+        raise Conflict(
+            f"the restore cannot be cancelled: volume {job.to or volume.name} has already switched to the restored data"
+        )
     for state in tx.find(BackupState, node_id=job.node_id):
         if state.job is not None and state.job.id == job.id:
-            tx.update(replace(ended(state, tx.now, "a user cancelled it"), retry_at=""))
+            tx.update(replace(end_job(state, tx.now, "a user cancelled it"), retry_at=""))
 
 
-def ended(state: BackupState, now: str, error: str = "", written: Snapshot | None = None) -> BackupState:
-    """The state after its job. `written`: the snapshot that a backup wrote."""
+def end_job(state: BackupState, now: str, error: str = "", written: Snapshot | None = None) -> BackupState:
+    """Return the state after its job has ended. `written` is the snapshot that a backup wrote."""
     job = state.job
     assert job is not None
     if job.action is JobAction.COPY:
@@ -215,15 +219,15 @@ def ended(state: BackupState, now: str, error: str = "", written: Snapshot | Non
     if job.action is not JobAction.BACKUP:
         return state
     if written is None:
-        return failed(state, outcome)
+        return record_failure(state, outcome)
     if job.cause is BackupCause.MANUAL and state.retry_at and state.covered_to < state.scheduled_to:
         return replace(state, last=written, failure=outcome if error else None)  # the schedule still gets its backup
     covered = max(state.covered_to, job.started_at)
     return replace(state, last=written, covered_to=covered, retry_at="", failure=outcome if error else None)
 
 
-def failed(state: BackupState, outcome: JobOutcome) -> BackupState:
-    """The state after a backup that stored nothing."""
+def record_failure(state: BackupState, outcome: JobOutcome) -> BackupState:
+    """Return the state after a backup that stored nothing."""
     failures = state.failures + 1
     again = bool(state.plan.schedule) and failures < ATTEMPTS
     retry_at = rfc3339(parse_rfc3339(outcome.ended_at) + RETRY_AFTER) if again else ""
@@ -231,7 +235,9 @@ def failed(state: BackupState, outcome: JobOutcome) -> BackupState:
 
 
 def as_counted(state: BackupState, snapshot: Snapshot) -> Snapshot:
-    """The last backup, also its off-site copy, with the series and generation that a restore has given it."""
+    """Return the snapshot with the series and generation that a restore has given it.
+
+    This changes only the last backup and its off-site copy."""
     last = state.last
     if last is None or (snapshot.job, snapshot.time) != (last.job, last.time):
         return snapshot
@@ -239,10 +245,10 @@ def as_counted(state: BackupState, snapshot: Snapshot) -> Snapshot:
 
 
 def newest(state: BackupState, hostname: str = "") -> Snapshot | None:
-    """The newest backup of the volume's present data; with `hostname`, of those that this host can read.
+    """Return the newest backup of the volume's current data; with `hostname`, of those that this host can read.
 
-    A lost host may have finished one later, but that one has an older generation. A restored backup counts as one of
-    the generation that it became."""
+    A late backup of a lost host has an older generation. A restored backup has the generation that its restore
+    created."""
     listed = [as_counted(state, it) for it in state.snapshots]
     own = [it for it in listed if it.series == state.series and not (hostname and places.is_elsewhere(it, hostname))]
     return max(own, key=lambda it: (it.generation, it.order), default=None)

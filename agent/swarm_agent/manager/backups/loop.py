@@ -30,12 +30,12 @@ from .cluster_state import subject
 
 log = logging.getLogger(__name__)
 
-PERIOD = 5.0  # seconds between looks at the schedules and at hosts that are down
+PERIOD = 5.0  # seconds between checks of the schedules and of hosts that are down
 REPORT_LAG = 5 * SECOND  # how long a result waits for the report of the host that took the second copy
 
 
 class BackupLoop(SingleLoop):
-    """Runs on the leader."""
+    """Starts and tracks backup jobs. It runs on the leader."""
 
     NAME = "backups"
     KINDS = (Service, Volume, BackupState, Offsite, Secret)
@@ -64,100 +64,108 @@ class BackupLoop(SingleLoop):
         uses = cluster_state.uses(view)
         for volume in volumes:
             known, use = view.get(BackupState, volume.id), uses.get(volume.name)
-            has_news = known is not None and (known.job is not None or self._observed(view, known, volume) != known)
-            if has_news or steps.declared(known, volume, use, now) != known:
-                _log(volume, known, await self._store.update(partial(self._advance, volume.id, use)))
+            has_news = known is not None and (
+                known.job is not None or self._apply_reports(view, known, volume) != known
+            )
+            if has_news or steps.apply_labels(known, volume, use, now) != known:
+                _log_outcome(volume, known, await self._store.update(partial(self._advance_volume, volume.id, use)))
         for volume in volumes:
             known, use = self._store.view().get(BackupState, volume.id), uses.get(volume.name)
             if known is not None and search.is_running(known):
                 with contextlib.suppress(jobs.HasJob):
-                    await self._store.update(partial(search.proceed, volume=volume, rng=self._rng))
+                    await self._store.update(partial(search.advance_search, volume=volume, rng=self._rng))
             elif known is not None and passwords.needs_test(self._store.view(), known, volume):
                 await self._store.update(partial(passwords.start_test, volume=volume, rng=self._rng))
             elif known is not None and use is not None and steps.is_due(known, now):
-                await self._start(volume.id, use)
+                await self._start_backup(volume.id, use)
             elif known is not None and replication.needs_copy(self._store.view(), known, volume, now):
                 await self._store.update(partial(jobs.start_copy, volume=volume, rng=self._rng))
         for volume in volumes if offsite.setting(self._store.view()) is not None else ():
-            if self._copied_off_site(self._store.view(), volume.id, now) is not None:
+            if self._plan_offsite_step(self._store.view(), volume.id, now) is not None:
                 await self._store.update(partial(self._advance_offsite, volume))
         self.every = PERIOD if self._store.view().all(BackupState) else None
 
-    def _advance(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
+    def _advance_volume(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
         volume, known = subject(tx, volume_id), tx.get(BackupState, volume_id)
         if volume_id == STATE and known is not None:
-            use = cluster_state.coverage(known.plan)  # a user may have changed it since `use` was read
-        if volume is None or (state := steps.declared(known, volume, use, tx.now)) is None:
+            use = cluster_state.make_coverage(known.plan)  # a user may have changed it since `use` was read
+        if volume is None or (state := steps.apply_labels(known, volume, use, tx.now)) is None:
             return None
         if known is None:
             return tx.create(state)
         if state.plan.repository != known.plan.repository and levels.current(tx) >= V0_7 and volume_id != STATE:
-            state = places.after_change(known, state)
+            state = places.track_repository_change(known, state)
         if state.plan != known.plan and levels.current(tx) >= V0_7 and volume_id != STATE:
-            state = passwords.after_change(known, state)
+            state = passwords.track_password_change(known, state)
         state = former_keep.remember_rules(tx, known, state)
-        progress = self._progress(state.job)
-        state = steps.follow(
+        progress = self._find_progress(state.job)
+        state = steps.follow_job(
             tx, state, volume, None if self._is_early(state, volume, progress) else progress, self._rng
         )
-        state = self._observed(tx, state, volume)
+        state = self._apply_reports(tx, state, volume)
         return tx.update(state) if state != known else known
 
-    def _copied_off_site(self, view: Reader, volume_id: str, now: str) -> BackupState | None:
-        """The state after the next step of its off-site copy; None if there is no step."""
+    def _plan_offsite_step(self, view: Reader, volume_id: str, now: str) -> BackupState | None:
+        """Return the state after the next step of its off-site copy; None if there is no step."""
         volume, known = subject(view, volume_id), view.get(BackupState, volume_id)
         if volume is None or known is None:
             return None
-        progress = self._progress(offsite.copy_of(known).job)
-        state = offsite_steps.advanced(view, known, volume, progress, now, self._rng)
+        progress = self._find_progress(offsite.copy_of(known).job)
+        state = offsite_steps.advance_copy(view, known, volume, progress, now, self._rng)
         return state if state != known else None
 
     def _advance_offsite(self, volume: Volume, tx: Tx) -> None:
-        if (state := self._copied_off_site(tx, volume.id, tx.now)) is not None:
+        if (state := self._plan_offsite_step(tx, volume.id, tx.now)) is not None:
             before, error = tx.get(BackupState, volume.id), offsite.copy_of(state).error
             if before is not None and error not in ("", offsite.copy_of(before).error):
                 log.warning("the off-site copy of %s failed: %s", volume.name, error)
             tx.update(state)
 
-    def _observed(self, view: Reader, state: BackupState, volume: Volume) -> BackupState:
-        return replication.observed(view, state, volume, self._reports.latest(BackupReport))
+    def _apply_reports(self, view: Reader, state: BackupState, volume: Volume) -> BackupState:
+        return replication.apply_reports(view, state, volume, self._reports.latest(BackupReport))
 
     def _is_early(self, state: BackupState, volume: Volume, progress: JobProgress | None) -> bool:
-        """Whether a result has overtaken its peer's report. The backup would seem to be on one host for a moment."""
+        """Return whether a result has arrived before its peer's report, so that the backup would seem to lack a
+        copy."""
 
-        def digest(node_id: str) -> str:
+        def read_digest(node_id: str) -> str:
             report = self._reports.latest(BackupReport).get(node_id, BackupReport())
             return copy.digest if (copy := (report.repositories or {}).get(volume.name)) else ""
 
         peer = next((it.keeper for it in progress.results if it.volume_id == volume.id), "") if progress else ""
         since = self._waiting.pop(volume.id, self._clock())
-        if state.job and peer and digest(peer) != digest(state.job.node_id) and self._clock() - since < REPORT_LAG:
+        if (
+            state.job
+            and peer
+            and read_digest(peer) != read_digest(state.job.node_id)
+            and self._clock() - since < REPORT_LAG
+        ):
             self._waiting[volume.id] = since
         return volume.id in self._waiting
 
-    def _progress(self, job: Job | None) -> JobProgress | None:
-        """Only the job's own host can report on it."""
+    def _find_progress(self, job: Job | None) -> JobProgress | None:
+        """Return the job's progress. Only the report of the job's own host counts."""
         if job is None or (report := self._reports.latest(BackupReport).get(job.node_id)) is None:
             return None
         return next((progress for progress in report.jobs if progress.id == job.id), None)
 
-    async def _start(self, volume_id: str, use: plans.Coverage) -> None:
-        def start(tx: Tx, error: str = "") -> None:
+    async def _start_backup(self, volume_id: str, use: plans.Coverage) -> None:
+        def record_start(tx: Tx, error: str = "") -> None:
             if (volume := subject(tx, volume_id)) is not None and error:
-                steps.not_started(tx, volume, error)
+                steps.record_failed_start(tx, volume, error)
             elif volume is not None:
-                steps.start_due(tx, volume, use, self._rng)
+                steps.start_due_backup(tx, volume, use, self._rng)
 
         try:
-            await self._store.update(start)
+            await self._store.update(record_start)
         except jobs.Busy:
             return  # it stays due
         except (Conflict, NotFound) as error:
             log.warning("a scheduled backup cannot start: %s", error)
-            await self._store.update(partial(start, error=str(error)))
+            await self._store.update(partial(record_start, error=str(error)))
 
 
-def _log(volume: Volume, before: BackupState | None, after: BackupState | None) -> None:
+def _log_outcome(volume: Volume, before: BackupState | None, after: BackupState | None) -> None:
     if before is not None and after is not None and after.copy_error not in ("", before.copy_error):
         log.warning("cannot copy the backups of %s to another host: %s", volume.name, after.copy_error)
     if before is not None and after is not None and after.outcomes[:1] != before.outcomes[:1]:

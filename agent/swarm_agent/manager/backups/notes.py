@@ -1,4 +1,4 @@
-"""What the list of a volume's backups says about each one. Pure."""
+"""Builds the notes in the list of a volume's backups. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from . import findings
 
 
 def of_backups(view: Reader, state: BackupState, volume: Volume) -> dict[str, str]:
-    """By the backups' ids. The default is marked only if it is not the newest."""
+    """Return the notes by backup id. The default backup is marked only if it is not the newest."""
     by_job: dict[str, list[str]] = {}
     listed = newest_first([*state.snapshots, *findings.unlisted(view, state, volume)])
     if (default := findings.newest(state, volume, listed)) is not None and default.job != listed[0].job:

@@ -1,4 +1,4 @@
-"""What the store says about the off-site copy, and the changes that users make to it (docs/design/backups.md)."""
+"""Reads and changes the stored settings and state of the off-site copy (docs/design/backups.md)."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ from swarm_agent.store.view import Reader
 
 
 def setting(view: Reader) -> Offsite | None:
-    """None if the cluster has no off-site copy."""
+    """Return the off-site setting, or None if the cluster has no off-site copy."""
     found = view.get(Offsite, OFFSITE)
     return found if found is not None and found.repository else None
 
 
-def required(view: Reader) -> Offsite:
-    """Raises Conflict."""
+def require_setting(view: Reader) -> Offsite:
+    """Return the off-site setting. Raises Conflict if the cluster has no off-site copy."""
     if (found := setting(view)) is None:
         raise Conflict("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
     return found
 
 
-def applies(view: Reader, state: BackupState) -> bool:
-    """Whether these backups are copied off the site."""
+def is_covered(view: Reader, state: BackupState) -> bool:
+    """Return whether the off-site copy includes these backups."""
     return setting(view) is not None and (state.id == STATE or state.plan.repository == CLUSTER)
 
 
@@ -45,12 +45,12 @@ def copy_of(state: BackupState) -> OffsiteCopy:
 
 
 def snapshots(view: Reader, state: BackupState) -> list[Snapshot]:
-    """The off-site backups as they were last listed, newest first."""
-    return copy_of(state).snapshots if applies(view, state) else []
+    """Return the off-site backups as they were last listed, newest first."""
+    return copy_of(state).snapshots if is_covered(view, state) else []
 
 
 def is_behind(state: BackupState) -> bool:
-    """Whether the off-site copy lacks the last backup."""
+    """Return whether the off-site copy lacks the last backup."""
     last = state.last
     if last is None:
         return False
@@ -59,7 +59,7 @@ def is_behind(state: BackupState) -> bool:
 
 
 class Phase(enum.Enum):
-    """Where an off-site copy stands. The first one that applies counts."""
+    """The phase of an off-site copy. If several apply, the first one counts."""
 
     RUNNING = enum.auto()
     NO_BACKUP = enum.auto()  # there is nothing to copy yet
@@ -73,7 +73,7 @@ class Phase(enum.Enum):
         return self in (Phase.REQUESTED, Phase.BEHIND)
 
 
-def phase_of(state: BackupState, wanted: Offsite) -> Phase:
+def derive_phase(state: BackupState, wanted: Offsite) -> Phase:
     """Derive the phase. The leader's next step and the health that users see both follow from it."""
     copy = copy_of(state)
     if copy.job is not None:
@@ -89,8 +89,8 @@ def phase_of(state: BackupState, wanted: Offsite) -> Phase:
 
 
 def order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:
-    """What a host needs to open the off-site repository of the volume `name`. Raises ValueError."""
-    if (found := setting(view)) is None or not applies(view, state):
+    """Return what a host needs to open the off-site repository of the volume `name`. Raises ValueError."""
+    if (found := setting(view)) is None or not is_covered(view, state):
         raise ValueError("the off-site copy is turned off")
     password = plans.access(view, state.plan, name).password
     access = Access(f"{found.repository}/{name}", password, found.secret.encode())
@@ -99,14 +99,14 @@ def order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:
     )
 
 
-def managers(view: Reader) -> list[Node]:
-    """The nodes that may get the keys for copying and listing, the best first."""
+def rank_managers(view: Reader) -> list[Node]:
+    """Return the nodes that may get the keys for copying and listing, the best first."""
     found = [it for it in view.find(Node, manages="yes") if not node_is_lost(it)]
     return sorted(found, key=lambda it: (rate_shortage(it), is_drained(it), it.id))
 
 
 def state_password(view: Reader, given: str) -> bytes:
-    """The password of the state backups; `given` if they are off. Raises BadRequest if the two differ."""
+    """Return the password of the state backups; `given` if they are off. Raises BadRequest if the two differ."""
     state = view.get(BackupState, STATE)
     secret = view.by_name(Secret, state.plan.password_secret) if state is not None else None
     if secret is None:
@@ -125,15 +125,15 @@ def declare(tx: Tx, repository: str, keys: str, rng: random.Random, *, append_on
     if known.repository != repository:
         _forget_copies(tx)
         stays_paused = known.paused and bool(known.repository)  # a restore may know its repository by a new address
-        known = known if stays_paused else _claimed(tx, known, rng)
+        known = known if stays_paused else _claim_repository(tx, known, rng)
     tx.update(replace(known, repository=repository, secret=keys, append_only=append_only, round=known.round + 1))
 
 
 def turn_off(tx: Tx, rng: random.Random) -> None:
-    """Nothing is deleted off the site."""
+    """Turn the off-site copy off. No off-site backup is deleted."""
     if (known := setting(tx)) is not None:
         _forget_copies(tx)
-        tx.update(replace(_claimed(tx, known, rng), repository="", secret=""))
+        tx.update(replace(_claim_repository(tx, known, rng), repository="", secret=""))
 
 
 def _forget_copies(tx: Tx) -> None:
@@ -146,7 +146,7 @@ def _forget_copies(tx: Tx) -> None:
 
 def sync(tx: Tx, rng: random.Random, *, init: bool, resume: bool) -> None:
     """Ask for a new state backup, and for a copy and a check of each repository. Raises Conflict."""
-    known = required(tx)
+    known = require_setting(tx)
     if known.paused and not resume:
         raise Conflict(f"the off-site copy is paused: {PAUSED}")
     for state in tx.all(BackupState):
@@ -155,17 +155,17 @@ def sync(tx: Tx, rng: random.Random, *, init: bool, resume: bool) -> None:
             changed = replace(changed, last=None)  # so the next backup may create the repository that the hosts took
         if changed != state:
             tx.update(changed)
-    known = _claimed(tx, known, rng) if resume else known
+    known = _claim_repository(tx, known, rng) if resume else known
     tx.update(replace(known, round=known.round + 1))
 
 
 PAUSED = (
-    "this cluster was restored from a backup, and the former one may still write to the repository; "
-    "if that one is gone for good, run swarm offsite resume"
+    "this cluster was restored from a backup, and the original cluster may still write to the repository; "
+    "if the original is permanently gone, run swarm offsite resume"
 )
 
 
-def _claimed(tx: Tx, known: Offsite, rng: random.Random) -> Offsite:
+def _claim_repository(tx: Tx, known: Offsite, rng: random.Random) -> Offsite:
     writers = [*known.writers, new_id(rng)] if known.paused else known.writers
     return replace(known, writers=writers, claimed_at=tx.now, paused=False)
 

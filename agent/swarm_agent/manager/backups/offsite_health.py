@@ -1,4 +1,4 @@
-"""Whether the off-site copy is in step, and what it lacks. It reads only the store. Pure."""
+"""Checks whether the off-site copy is up to date, and what it lacks. It reads only the store. Pure."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from swarm_agent.store.view import Reader
 from . import jobs, offsite, offsite_steps
 from .cluster_state import subject
 from .health import GRACE, GRACE_WHILE_RUNNING
-from .offsite import Phase, copy_of, phase_of
+from .offsite import Phase, copy_of, derive_phase
 
 UNCHECKED = int(2 * offsite_steps.CHECK_EVERY) * SECOND
-"""A copy that no host has looked at for so long counts as late."""
+"""A copy that no host has checked for so long counts as late."""
 
 
 def status(view: Reader, now: int) -> OffsiteStatus:
-    """`now`: nanoseconds since the epoch."""
+    """Return the status of all off-site copies. `now` is in nanoseconds since the epoch."""
     setting, of_state = offsite.setting(view), view.get(BackupState, STATE)
     password = of_state.plan.password_secret if of_state is not None else ""
     if setting is None:
         return OffsiteStatus(password_secret=password)
     ids = [STATE, *(it.id for it in sorted(view.all(Volume), key=lambda it: it.name))]
-    copies = [health(view, id_, now) for id_ in ids] + _unmanaged(view)
+    copies = [health(view, id_, now) for id_ in ids] + _list_unmanaged_volumes(view)
     return OffsiteStatus(
         repository=setting.repository,
         paused=setting.paused,
@@ -38,7 +38,7 @@ def status(view: Reader, now: int) -> OffsiteStatus:
     )
 
 
-def _unmanaged(view: Reader) -> list[OffsiteHealth]:
+def _list_unmanaged_volumes(view: Reader) -> list[OffsiteHealth]:
     names = set()
     for service in view.all(Service):
         if not volume_labels.is_managed(service.spec.labels):
@@ -48,7 +48,7 @@ def _unmanaged(view: Reader) -> list[OffsiteHealth]:
 
 
 def newest(view: Reader, volume_id: str) -> Snapshot | None:
-    """The newest backup of the present data that a restore would find after the loss of all hosts."""
+    """Return the newest backup of the present data that a restore would find after the loss of all hosts."""
     state = view.get(BackupState, volume_id)
     if state is None or (volume_id != STATE and not _is_described(view, state)):
         return None
@@ -57,7 +57,7 @@ def newest(view: Reader, volume_id: str) -> Snapshot | None:
 
 
 def _is_described(view: Reader, state: BackupState) -> bool:
-    """Whether the newest off-site state backup knows this volume and its password."""
+    """Return whether the newest off-site state backup knows this volume and its password."""
     saved, copy = newest(view, STATE), copy_of(state)
     return saved is not None and bool(copy.description) and saved.number >= copy.state_number
 
@@ -69,7 +69,7 @@ def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
         return OffsiteHealth(volume=name, reason="the cluster has no off-site copy")
     if state is None or volume is None:
         return OffsiteHealth(volume=name, reason="it has no backups")
-    if not offsite.applies(view, state):
+    if not offsite.is_covered(view, state):
         return OffsiteHealth(volume=name, reason=f"its backups go to {state.plan.repository}")
     if not offsite_steps.can_open(view, state, volume):
         return OffsiteHealth(volume=name, reason=f"the secret {state.plan.password_secret} with its password is gone")
@@ -77,7 +77,7 @@ def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
     last_time = state.find_last_time(last, copy.snapshots)
     if setting.paused:
         return OffsiteHealth(volume=name, state="paused", last=last, last_time=last_time)
-    word, problem = _verdict(view, setting, state, now)
+    word, problem = _judge_copy(view, setting, state, now)
     is_busy = _is_busy(view, setting, state)
     return OffsiteHealth(
         volume=name,
@@ -90,14 +90,15 @@ def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
     )
 
 
-def _verdict(view: Reader, setting: Offsite, state: BackupState, now: int) -> tuple[str, str]:
+def _judge_copy(view: Reader, setting: Offsite, state: BackupState, now: int) -> tuple[str, str]:
     copy = copy_of(state)
     if copy.error:
         return "failed", copy.error
     if copy.foreign_at > setting.claimed_at:
         return "failed", (
-            f"another cluster wrote to {setting.repository} at {copy.foreign_at[:16]}Z, so a restore may take its "
-            "data; turn the off-site copy off in one of them, and run swarm offsite resume in the other"
+            f"another cluster wrote to {setting.repository} at {copy.foreign_at[:16]}Z, "
+            f"so a restore may use that cluster's "
+            "data; turn the off-site copy off in one cluster, and run swarm offsite resume in the other"
         )
     if state.id == STATE and state.failure is not None and offsite_steps.needs_state_backup(view, state):
         return "failed", f"it needs a new state backup, which failed: {state.failure.error}"
@@ -116,13 +117,15 @@ def _verdict(view: Reader, setting: Offsite, state: BackupState, now: int) -> tu
 
 
 def _is_busy(view: Reader, setting: Offsite, state: BackupState) -> bool:
-    copy, phase = copy_of(state), phase_of(state, setting)
+    copy, phase = copy_of(state), derive_phase(state, setting)
     if phase is Phase.RUNNING or phase.needs_job_now:
         return True
     if state.id == STATE and offsite_steps.needs_state_backup(view, state):
         is_running = state.job is not None and state.job.action is not JobAction.COPY
-        is_coming = copy.asked != offsite_steps.request_of(view, state) or (bool(state.retry_at) and not state.failures)
+        is_coming = copy.asked != offsite_steps.make_request_id(view, state) or (
+            bool(state.retry_at) and not state.failures
+        )
         if is_running or is_coming:
             return True
     awaits_first_state = phase is Phase.NO_BACKUP and state.id == STATE
-    return awaits_first_state and copy.description != offsite_steps.description(view, setting, state)
+    return awaits_first_state and copy.description != offsite_steps.digest_description(view, setting, state)

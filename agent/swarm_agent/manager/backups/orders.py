@@ -23,7 +23,7 @@ from .cluster_state import subject
 
 
 def orders_for(view: Reader, node: Node) -> BackupOrders | None:
-    """None in a cluster without backups."""
+    """Return the node's backup orders, or None in a cluster without backups."""
     # A restored folder stays until the host has made it the volume's data.
     kept = [it for it in view.find(Volume, node_id=node.id) if it.origin is DataOrigin.RESTORE]
     parts: dict[str, list[Part]] = {volume.copy_id: [] for volume in kept}
@@ -31,27 +31,27 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
         volume = subject(view, state.id)
         if volume is not None and state.job is not None and not state.job.committed:
             with contextlib.suppress(ValueError):  # a secret is gone, so the loop ends the job
-                part = _part(view, places.as_read_by(state, state.job), state.job, volume)
+                part = _build_part(view, places.as_read_by(state, state.job), state.job, volume)
                 parts.setdefault(state.job.id, []).append(part)
-    parts |= _offsite_parts(view, node)
+    parts |= _build_offsite_parts(view, node)
     if not parts and not view.all(BackupState):
         return None
     orders = [JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
-    return BackupOrders(orders=orders, grants=_grants(view, node) + _grants_of_proofs(view, node))
+    return BackupOrders(orders=orders, grants=_list_job_grants(view, node) + _list_proof_grants(view, node))
 
 
-def _offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
+def _build_offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
     parts = {}
     for state in view.all(BackupState) if node.manager_status is not None else ():
         job = offsite.copy_of(state).job
         if job is not None and job.node_id == node.id and (volume := subject(view, state.id)) is not None:
             with contextlib.suppress(ValueError):
                 order = replace(offsite.order(view, state, volume.name), check=offsite.copy_of(state).job_checks)
-                parts[job.id] = [replace(_part(view, state, job, volume), offsite=order)]
+                parts[job.id] = [replace(_build_part(view, state, job, volume), offsite=order)]
     return parts
 
 
-def _part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
+def _build_part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
     access = Access(CLUSTER, b"") if job.action is JobAction.COPY else plans.access(view, state.plan, volume.name)
     order = offsite.order(view, state, volume.name) if job.offsite else None
     return Part(
@@ -59,29 +59,29 @@ def _part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
         name=volume.name,
         series=state.series,
         job=replace(job, step=""),
-        plan=former_keep.plan_in_force(state),
+        plan=former_keep.get_effective_plan(state),
         access=order.access if order is not None else access,
-        mirroring=_mirroring(view, state, job) if state.plan.repository == CLUSTER and order is None else None,
+        mirroring=_build_mirroring(view, state, job) if state.plan.repository == CLUSTER and order is None else None,
         offsite=order,
         spared=spared.of_volume(view, state, volume.name),
         held=spared.list_held_sets(view, state, job),
     )
 
 
-def _mirroring(view: Reader, state: BackupState, job: Job) -> Mirroring:
-    def hosts(ids: list[str]) -> list[Source]:
+def _build_mirroring(view: Reader, state: BackupState, job: Job) -> Mirroring:
+    def list_hosts(ids: list[str]) -> list[Source]:
         return [Source(id_, it.description.hostname, it.status.addr) for id_ in ids if (it := view.get(Node, id_))]
 
     needed = job.snapshot or state.last
     return Mirroring(
         identity=state.identity,
         needed=needed.id if needed and not needed.offsite else "",
-        holders=hosts(job.holders),
-        keepers=hosts(job.keepers),
+        holders=list_hosts(job.holders),
+        keepers=list_hosts(job.keepers),
     )
 
 
-def _grants(view: Reader, node: Node) -> list[RepositoryGrant]:
+def _list_job_grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     grants = []
     for state in view.all(BackupState):
         for job in filter(None, (state.job, offsite.copy_of(state).job)):
@@ -91,7 +91,7 @@ def _grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     return sorted(grants)
 
 
-def _grants_of_proofs(view: Reader, node: Node) -> list[RepositoryGrant]:
+def _list_proof_grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     runs = filter(None, (state.run for state in view.all(ProofState)))
     grants = []
     for run in runs:

@@ -20,11 +20,11 @@ from swarm_agent.store.view import Reader
 
 from . import jobs, offsite
 
-WRONG = "wrong password"  # restic's words
+WRONG = "wrong password"  # restic's message
 
 
-def after_change(before: BackupState, state: BackupState) -> BackupState:
-    """The state after its labels have changed."""
+def track_password_change(before: BackupState, state: BackupState) -> BackupState:
+    """Return the state after a change of its labels. A new password is marked for a test."""
     if state.plan.repository != before.plan.repository:
         return replace(state, password_is_new=False, password_refused=False, former_password="")
     if state.plan.password_secret == before.plan.password_secret or not (state.last or state.snapshots):
@@ -46,8 +46,8 @@ def start_test(tx: Tx, volume: Volume, rng: random.Random) -> None:
                 jobs.start_listing(tx, volume, owner, rng)
 
 
-def after_job(state: BackupState, job: Job, error: str) -> BackupState:
-    """The state after a host's result. A job that began before a change has used the former password."""
+def record_job_result(state: BackupState, job: Job, error: str) -> BackupState:
+    """Return the state after a host's result. A job that began before a change has used the former password."""
     if job.offsite or job.repository or state.password_is_new:
         return state
     if WRONG in error:
@@ -56,16 +56,16 @@ def after_job(state: BackupState, job: Job, error: str) -> BackupState:
 
 
 def problem(state: BackupState, name: str) -> str:
-    """Empty unless the password is known to be wrong."""
+    """Return a message if the password is known to be wrong, or ""."""
     if not state.password_refused:
         return ""
     return (
-        f"secret {state.plan.password_secret} does not open the backups; {password_advice(state)}, "
+        f"secret {state.plan.password_secret} does not open the backups; {advise_password(state)}, "
         f"or add the new password with restic key add and run swarm volume backups {name}"
     )
 
 
-def password_advice(state: BackupState) -> str:
+def advise_password(state: BackupState) -> str:
     former = state.former_password
     return f"set the label {PASSWORD} to {former}" if former else "go back to the password that made the backups"
 

@@ -1,4 +1,4 @@
-"""Where backups are. A folder on a host's own disk stays there when the volume moves, and is lost with that host."""
+"""Tracks where backups are. A folder on a host's disk stays there when the volume moves, and is lost with the host."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ MAX_FORMER = 3  # repositories
 
 
 def is_elsewhere(snapshot: Snapshot, hostname: str) -> bool:
-    """Whether only another host has the backup."""
+    """Return whether only another host has the backup."""
     return bool(snapshot.hostname) and snapshot.hostname != hostname
 
 
 def may_be_missing(state: BackupState, hostname: str) -> bool:
-    """Whether the repository has held no backups as this host sees it."""
+    """Return whether the repository has held no backups as this host sees it."""
     if state.last is None or state.last.is_from_elsewhere:
         return True
     return all(is_elsewhere(it, hostname) for it in (state.last, *state.snapshots))
 
 
 def is_unplaced(state: BackupState) -> bool:
-    """Whether the last backup is in a folder of which nobody has said on which disk it is."""
+    """Return whether the last backup is in a folder whose disk is unknown."""
     return state.last is not None and state.last.hostname is None and state.plan.repository.startswith("/")
 
 
-def merged(known: list[Snapshot], listed: list[Snapshot], hostname: str, place: str | None) -> list[Snapshot]:
-    """A host's list, with the backups that only other hosts have. `place` is what its entries get as `hostname`.
+def merge_lists(known: list[Snapshot], listed: list[Snapshot], hostname: str, place: str | None) -> list[Snapshot]:
+    """Merge a host's list with the backups that only other hosts have. Its entries get `place` as their `hostname`.
 
     A backup that two hosts have listed depends on neither."""
     shared = {it.id for it in known if it.hostname not in (None, hostname)}
@@ -46,8 +46,8 @@ def merged(known: list[Snapshot], listed: list[Snapshot], hostname: str, place: 
     return newest_first(found.values())[:MAX_LISTED]
 
 
-def warning(state: BackupState, owner: str) -> str:
-    """Why the last backup may be out of reach after the loss of the volume's owner; "" if nothing says so."""
+def describe_risk(state: BackupState, owner: str) -> str:
+    """Return why the last backup may be unreachable after the loss of the volume's owner, or ""."""
     if is_unplaced(state):
         return "the last backup is in a folder, and is lost with its host unless that folder is shared storage"
     if state.last is None or not state.last.hostname:
@@ -59,30 +59,34 @@ def warning(state: BackupState, owner: str) -> str:
 
 
 def is_owed_after_move(state: BackupState, volume: Volume) -> bool:
-    """Whether a move has left the last backup behind, and no attempt at a new one has followed."""
+    """Return whether a move has left the last backup behind, and no attempt at a new one has followed."""
     if state.last is None or state.job is not None or state.failure is not None or state.retry_at:
         return False
     return state.last.generation < volume.generation and is_elsewhere(state.last, volume.hostname)
 
 
 def left_by_move(state: BackupState, name: str, hostname: str) -> str:
-    """Which backups a move of the volume from this host leaves behind; "" if none."""
-    if not (kept := _on_disk(state, name, hostname)):
+    """Return which backups a move of the volume from this host leaves behind; "" if none."""
+    if not (kept := _describe_local_backups(state, name, hostname)):
         return ""
     then = "a new backup follows the move" if state.plan.schedule else f"afterwards, run swarm volume backup {name}"
-    return f"{kept}, and no move takes them along; {then}"
+    return f"{kept}, and a move does not transfer them; {then}"
 
 
 def lost_by_removal(state: BackupState, name: str, hostname: str) -> str:
-    """Which backups go with this host; "" if none."""
-    if not (kept := _on_disk(state, name, hostname)):
+    """Return which backups are lost if this host is removed, or ""."""
+    if not (kept := _describe_local_backups(state, name, hostname)):
         return ""
     has_others = any(it.series == state.series and it.hostname != hostname for it in state.snapshots)
-    advice = "" if has_others else f"; it has no others, so back it up on another host: swarm volume backup {name}"
+    advice = (
+        ""
+        if has_others
+        else f"; the volume has no other backups, so back it up on another host: swarm volume backup {name}"
+    )
     return f"{kept}; they stay there, and are lost if the host is removed{advice}"
 
 
-def _on_disk(state: BackupState, name: str, hostname: str) -> str:
+def _describe_local_backups(state: BackupState, name: str, hostname: str) -> str:
     count = sum(it.hostname == hostname for it in state.snapshots)
     folder = f"{state.plan.repository}/{name}"
     return f"volume {name} has {counted(count, 'backup')} in {folder} on the disk of {hostname}" if count else ""
@@ -91,28 +95,30 @@ def _on_disk(state: BackupState, name: str, hostname: str) -> str:
 # --- former repositories ---------------------------------------------------------------------------------------------
 
 
-def after_change(before: BackupState, state: BackupState) -> BackupState:
-    """The state after its labels have named another repository. It remembers the former ones, the latest first."""
+def track_repository_change(before: BackupState, state: BackupState) -> BackupState:
+    """Return the state after its labels have named another repository.
+
+    It remembers the former ones, the latest first."""
     has_backups = bool(before.snapshots or before.last)
-    left = [FormerRepository(plan=before.plan, number=highest_number(before))] if has_backups else []
+    left = [FormerRepository(plan=before.plan, number=find_highest_number(before))] if has_backups else []
     former = [it for it in (*left, *before.former) if it.plan.repository != state.plan.repository]
     return replace(state, former=former[:MAX_FORMER], search=None)
 
 
-def highest_number(state: BackupState) -> int:
-    """Numbers go on from one repository to the next, so that a search can compare their backups."""
+def find_highest_number(state: BackupState) -> int:
+    """Return the highest backup number. Numbers continue across repositories, so that a search can compare them."""
     known: list[Snapshot] = [*state.snapshots, *(state.search.snapshots if state.search else ())]
     known += [state.last] if state.last is not None else []
     return max([it.number for it in known] + [it.number for it in state.former], default=0)
 
 
-def plan_of(state: BackupState, repository: str) -> BackupPlan:
-    """The plan that names this former repository; for "", the present one."""
+def find_plan(state: BackupState, repository: str) -> BackupPlan:
+    """Return the plan that names this former repository; for "", the present one."""
     return next((it.plan for it in state.former if it.plan.repository == repository), state.plan)
 
 
 def as_read_by(state: BackupState, job: Job) -> BackupState:
-    """The state as a job on a former repository must see it."""
+    """Return the state as a job on a former repository must see it."""
     if not job.repository:
         return state
-    return replace(state, plan=plan_of(state, job.repository), identity="", copies=[], last=None)
+    return replace(state, plan=find_plan(state, job.repository), identity="", copies=[], last=None)

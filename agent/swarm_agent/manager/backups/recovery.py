@@ -25,24 +25,27 @@ from . import findings, jobs, service_start, sets
 
 
 def plan(view: Reader, lost: str, target: str, now: int, *, allow_mix: bool = False) -> list[Recovery]:
-    """What would happen to each volume whose data is lost with this node. With `allow_mix`, each gets its newest
-    backup, whether or not that set is complete. Raises NotFound, Conflict."""
-    owned = _lost_with(view, lost)
-    target_id = ready_node(view, target).id if target else ""
+    """Return what would happen to each volume whose data is lost with this node.
+
+    With `allow_mix`, each gets its newest backup, whether or not that set is complete. Raises NotFound, Conflict."""
+    owned = _list_lost_volumes(view, lost)
+    target_id = find_ready_node(view, target).id if target else ""
     owners = NewOwners(view, now)
-    return [_entry(view, volume, target_id, owners, allow_mix) for volume in owned]
+    return [_plan_volume(view, volume, target_id, owners, allow_mix) for volume in owned]
 
 
-def ready_node(view: Reader, term: str) -> Node:
-    """Raises NotFound, BadRequest, Conflict."""
+def find_ready_node(view: Reader, term: str) -> Node:
+    """Return the node that `term` names, unless it is down. Raises NotFound, BadRequest, Conflict."""
     node = find_node(view, term)
     if node_is_lost(node):
         raise Conflict(f"node {term} is down")
     return node
 
 
-def _lost_with(view: Reader, term: str) -> list[Volume]:
-    """A removed node is known only by its volumes' records, and a new host may have taken its name."""
+def _list_lost_volumes(view: Reader, term: str) -> list[Volume]:
+    """Return the volumes whose data is lost with this node.
+
+    A removed node is known only by its volumes' records, and a new host may have taken its name."""
     nodes = candidates(view, Node, term)
     ids = {term, *(node.id for node in nodes)}
     owned = [it for it in view.all(Volume) if it.node_id and (it.node_id in ids or it.hostname == term)]
@@ -56,50 +59,52 @@ def _lost_with(view: Reader, term: str) -> list[Volume]:
     return lost
 
 
-def _entry(view: Reader, volume: Volume, target_id: str, owners: NewOwners, allow_mix: bool) -> Recovery:
+def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners, allow_mix: bool) -> Recovery:
     state = view.get(BackupState, volume.id)
     entry = Recovery(
         volume=volume.name,
         generation=volume.generation,
         configured=state is not None,
         partners=[partner.name for _, partner in sets.list_partners(view, volume)],
-        missing_images=service_start.missing_images(view, volume),
+        missing_images=service_start.describe_missing_images(view, volume),
     )
-    if node_id := _intact_on(view, volume):
+    if node_id := _find_intact_node(view, volume):
         host = records.hostname(view, node_id)
         owners.placed[volume.id] = node_id
         problem = f"{host} has its data, so it needs no backup; run swarm volume adopt {volume.name} {host}"
         return replace(entry, node_id=node_id, hostname=host, intact=True, problem=problem)
-    choice = sets.SetChoice(_newest(view, volume)) if allow_mix else _choose_of_set(view, volume)
+    choice = sets.SetChoice(_find_newest_backup(view, volume)) if allow_mix else _choose_set_backup(view, volume)
     snapshot = choice.snapshot
     entry = replace(entry, mix=choice.mix, problem=choice.mix, note=choice.note)
     try:
-        node_id = owners.choose(volume, target_id or _only_reader(view, volume, snapshot))
+        node_id = owners.choose(volume, target_id or _find_required_reader(view, volume, snapshot))
     except Conflict as error:
         disk = snapshot.hostname if snapshot is not None else ""
         where = f"; its newest backup is only on the disk of {disk}" if disk else ""
         return replace(entry, snapshot=snapshot, problem=f"{error}{where}")
-    host, usable = records.hostname(view, node_id), _find_readable(view, volume, node_id, snapshot)
+    host, usable = records.hostname(view, node_id), _find_readable_copy(view, volume, node_id, snapshot)
     entry = replace(entry, node_id=node_id, hostname=host)
     if snapshot is not None and usable is None:
-        reader = records.hostname(view, _only_reader(view, volume, snapshot))
+        reader = records.hostname(view, _find_required_reader(view, volume, snapshot))
         problem = f"{host} cannot read its newest backup, of {snapshot.time[:19]}Z; recover it on {reader}, which can"
         return replace(entry, snapshot=snapshot, problem=problem)
-    place = findings.place_of(state, usable) if state is not None and usable is not None else ""
-    warnings = failed_proof(view, volume, usable) + doubts(view, volume, usable)
-    warnings += _out_of_step(view, volume, usable, () if allow_mix else entry.partners)
+    place = findings.describe_place(state, usable) if state is not None and usable is not None else ""
+    warnings = describe_failed_proof(view, volume, usable) + list_newer_data_warnings(view, volume, usable)
+    warnings += _describe_time_mismatch(view, volume, usable, () if allow_mix else entry.partners)
     warnings += findings.describe_newer(view, state, volume) if state is not None else []
     if state is not None and usable is not None:  # clients compare plans by it
         usable = replace(usable, generation=jobs.as_counted(state, usable).generation)
-    return replace(entry, snapshot=usable, place=place, lack=_lack(view, volume, usable), warnings=warnings)
+    return replace(
+        entry, snapshot=usable, place=place, lack=_explain_missing_backup(view, volume, usable), warnings=warnings
+    )
 
 
-def _choose_of_set(view: Reader, volume: Volume) -> sets.SetChoice:
-    intact = {partner.name: "" for _, partner in sets.list_partners(view, volume) if _intact_on(view, partner)}
+def _choose_set_backup(view: Reader, volume: Volume) -> sets.SetChoice:
+    intact = {partner.name: "" for _, partner in sets.list_partners(view, volume) if _find_intact_node(view, partner)}
     return sets.choose_backup(view, volume, partial(findings.readable, view), intact | sets.find_settled(view, volume))
 
 
-def _find_readable(view: Reader, volume: Volume, node_id: str, snapshot: Snapshot | None) -> Snapshot | None:
+def _find_readable_copy(view: Reader, volume: Volume, node_id: str, snapshot: Snapshot | None) -> Snapshot | None:
     """Return this backup, or a copy of it, in a place that the node can read."""
     if snapshot is None or (state := view.get(BackupState, volume.id)) is None:
         return None
@@ -107,9 +112,10 @@ def _find_readable(view: Reader, volume: Volume, node_id: str, snapshot: Snapsho
     return findings.newest(state, volume, copies)
 
 
-def _intact_on(view: Reader, volume: Volume) -> str:
-    """A node that is up and has the data itself: it has joined with the owner's disk, or got the volume by a move that
-    a restored state does not know of."""
+def _find_intact_node(view: Reader, volume: Volume) -> str:
+    """Return a node that is up and has the volume's data, or "".
+
+    Such a node has joined with the owner's disk, or got the volume by a move that a restored state does not know of."""
     generations = {}
     for node_id, found in records.found_anywhere(view, volume.name).items():
         marker = records.marker_of(found, volume)
@@ -118,43 +124,43 @@ def _intact_on(view: Reader, volume: Volume) -> str:
         if marker.generation >= volume.generation + (0 if jobs.is_lost(view, volume.node_id) else 1):
             generations[node_id] = marker.generation
     node_id = max(generations, key=generations.__getitem__, default="")
-    backup = _newest(view, volume)
+    backup = _find_newest_backup(view, volume)
     return "" if node_id and backup is not None and backup.generation > generations[node_id] else node_id
 
 
-def _newest(view: Reader, volume: Volume) -> Snapshot | None:
+def _find_newest_backup(view: Reader, volume: Volume) -> Snapshot | None:
     state = view.get(BackupState, volume.id)
     return findings.newest(state, volume, findings.readable(view, state, volume)) if state else None
 
 
-def _only_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
-    """A node that can read the backup, if not all can; otherwise ""."""
+def _find_required_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
+    """Return a node that can read the backup, if not all can; otherwise ""."""
     if snapshot is None:
         return ""
     up = sorted(it.id for it in view.all(Node) if not node_is_lost(it))
-    readers = [node_id for node_id in up if _find_readable(view, volume, node_id, snapshot)]
+    readers = [node_id for node_id in up if _find_readable_copy(view, volume, node_id, snapshot)]
     return readers[0] if readers and readers != up else ""
 
 
 # --- what the user must know -----------------------------------------------------------------------------------------
 
 
-def failed_proof(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
+def describe_failed_proof(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
     proofs = view.get(ProofState, volume.id)
     doubt = proofs.doubt(snapshot) if proofs is not None and snapshot is not None else ""
     return [f"this backup may be useless: {doubt}; see swarm volume backups {volume.name}"] if doubt else []
 
 
-def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
-    """Where data may be that is newer than this backup."""
+def list_newer_data_warnings(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]:
+    """Return a warning for each place that may have newer data than this backup."""
     copies = [it for it in listing.describe(view, volume).copies if not jobs.is_lost(view, it.node_id)]
     hosts = sorted({it.hostname for it in copies if not _is_overtaken(view, volume, it, snapshot)})
     found = [f"{host} has a copy that may be newer; see swarm volume inspect {volume.name}" for host in hosts]
     if (state := view.get(BackupState, volume.id)) is None:
         return found
-    if search := findings.current(view, state, volume):
-        found += findings.unanswered(search)
-    is_behind = findings.is_older_than_last(state, _newest(view, volume))
+    if search := findings.get_current_search(view, state, volume):
+        found += findings.list_search_errors(search)
+    is_behind = findings.is_older_than_last(state, _find_newest_backup(view, volume))
     if state.last is not None and is_behind:
         when, disk = f"{state.last.time[:19]}Z", state.last.hostname
         if disk:
@@ -166,15 +172,15 @@ def doubts(view: Reader, volume: Volume, snapshot: Snapshot | None) -> list[str]
     repositories = [state.plan.repository, *(it.plan.repository for it in state.former)]
     if (snapshot is None or is_behind) and any(it == CLUSTER or it.startswith("/") for it in repositories):
         down = sorted(it.description.hostname for it in view.all(Node) if node_is_lost(it) and it.id != volume.node_id)
-        found += [f"{host} is down and may keep its backups" for host in down]
-    foreign = findings.newest_foreign(state, volume, findings.readable(view, state, volume))
+        found += [f"{host} is down and may have backups of this volume" for host in down]
+    foreign = findings.find_newest_foreign(state, volume, findings.readable(view, state, volume))
     if foreign is not None and (snapshot is None or foreign.order > snapshot.order):
-        found.append(f"there is a backup of other data under its name, {findings.how_to_restore(volume, foreign)}")
+        found.append(f"there is a backup of other data under its name, {findings.format_restore_hint(volume, foreign)}")
     return found
 
 
 def _is_overtaken(view: Reader, volume: Volume, copy: CopyInfo, snapshot: Snapshot | None) -> bool:
-    """Whether the copy has an earlier generation than the backup, as after a move, and no later change."""
+    """Return whether the copy has an earlier generation than the backup, as after a move, and no later change."""
     if snapshot is None or not copy.changed_at or copy.changed_at[:19] > snapshot.time[:19]:
         return False
     if copy.id:
@@ -184,32 +190,38 @@ def _is_overtaken(view: Reader, volume: Volume, copy: CopyInfo, snapshot: Snapsh
     return marker is not None and marker.generation < snapshot.generation
 
 
-def _lack(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
-    """Why no backup can become the volume's files; "" if this one can."""
+def _explain_missing_backup(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
+    """Return why no backup can restore the volume's files; "" if this one can."""
     if snapshot is not None and not snapshot.dump:
         return ""
     if (state := view.get(BackupState, volume.id)) is None:
         if any(VOLUMES in it.spec.labels for it in records.services_of(view, volume.name)):
-            return f"it has no backup, because the label {VOLUMES} leaves it out"
+            return f"it has no backup, because the label {VOLUMES} excludes it"
         return f"it has no backup, because the cluster knows of no label {REPOSITORY} for it"
     if snapshot is None:
-        search = findings.current(view, state, volume)
-        return "it has no backup of its present data" + (f" in {findings.asked(search)}" if search else "")
+        search = findings.get_current_search(view, state, volume)
+        return "it has no backup of its current data" + (f" in {findings.describe_places(search)}" if search else "")
     lack = f"its newest backup, of {snapshot.time[:19]}Z, is a dump, which only the database's own tool can load"
     files = findings.newest(state, volume, (it for it in findings.readable(view, state, volume) if not it.dump))
-    return f"{lack}; its files have an older backup, {findings.how_to_restore(volume, files)}" if files else lack
+    return f"{lack}; its files have an older backup, {findings.format_restore_hint(volume, files)}" if files else lack
 
 
-def _out_of_step(view: Reader, volume: Volume, snapshot: Snapshot | None, in_step: Sequence[str]) -> list[str]:
-    others = [(it.name, _newest(view, it)) for it in group_of(view, volume) if it.name not in (volume.name, *in_step)]
+def _describe_time_mismatch(
+    view: Reader, volume: Volume, snapshot: Snapshot | None, in_step: Sequence[str]
+) -> list[str]:
+    others = [
+        (it.name, _find_newest_backup(view, it))
+        for it in find_group(view, volume)
+        if it.name not in (volume.name, *in_step)
+    ]
     apart = [name for name, theirs in others if snapshot and theirs and theirs.job != snapshot.job]
-    return [f"it was not saved at the same instant as {', '.join(apart)}"] if apart else []
+    return [f"it was not backed up at the same instant as {', '.join(apart)}"] if apart else []
 
 
 # --- new owners ------------------------------------------------------------------------------------------------------
 
 
-def group_of(view: Reader, volume: Volume) -> list[Volume]:
+def find_group(view: Reader, volume: Volume) -> list[Volume]:
     return targets.group_of(view, records.usage(view), volume)
 
 
@@ -221,19 +233,22 @@ class NewOwners:
         self.placed: dict[str, str] = {}
 
     def choose(self, volume: Volume, wanted: str) -> str:
-        """A node where the volume's tasks can run, beside the rest of its group. Raises Conflict."""
+        """Return a node where the volume's tasks can run, beside the rest of its group. Raises Conflict."""
         view, room = self._view, self._room
-        group = group_of(view, volume)
+        group = find_group(view, volume)
         tasks = targets.tasks_of(view, records.usage(view), [it.name for it in group])
         tasks = borrowers.select_deciding_tasks(view, room, tasks, volume.node_id)
-        homes = [self._next_owner(it) for it in group if it.id != volume.id]
+        homes = [self._find_next_owner(it) for it in group if it.id != volume.id]
         home = next((it for it in homes if not jobs.is_lost(view, it)), "")
         owner = "" if jobs.is_lost(view, volume.node_id) else volume.node_id  # only its data has vanished
         node_id = wanted or home or owner or room.choose(tasks, without=[volume.node_id])
         if not node_id or jobs.is_lost(view, node_id):
             raise Conflict(room.no_target(tasks, volume.node_id))
         if home and node_id != home:
-            raise Conflict(f"volume {volume.name} must join its tasks' other volumes on {records.hostname(view, home)}")
+            raise Conflict(
+                f"volume {volume.name} must be restored beside its tasks' other volumes on "
+                f"{records.hostname(view, home)}"
+            )
         if not home and node_id != owner:
             if refusal := room.refusal(tasks, node_id):
                 raise Conflict(f"{records.hostname(view, node_id)} cannot run the tasks of {volume.name}: {refusal}")
@@ -241,8 +256,8 @@ class NewOwners:
         self.placed[volume.id] = node_id
         return node_id
 
-    def _next_owner(self, volume: Volume) -> str:
-        """Where the volume's data is or will be; "" while it is lost."""
+    def _find_next_owner(self, volume: Volume) -> str:
+        """Return where the volume's data is or will be; "" while it is lost."""
         if volume.id in self.placed:
             return self.placed[volume.id]
         state = self._view.get(BackupState, volume.id)

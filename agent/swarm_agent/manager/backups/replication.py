@@ -1,4 +1,4 @@
-"""Which hosts keep a repository in the cluster. It belongs on two, so one of them is never the volume's owner. Pure."""
+"""Chooses the hosts that keep a repository in the cluster. There are two, so one is not the volume's owner. Pure."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ REBOOT = 300.0
 MAX_PATH = 500  # characters
 
 
-def observed(view: Reader, state: BackupState, volume: Volume, reports: Mapping[str, BackupReport]) -> BackupState:
-    """The state with the copies that the nodes report. A node that is silent has what it had."""
+def apply_reports(view: Reader, state: BackupState, volume: Volume, reports: Mapping[str, BackupReport]) -> BackupState:
+    """Return the state with the copies that the nodes report. A node without a report keeps its recorded copy."""
     if state.plan.repository != CLUSTER:
         return state
     found: dict[str, RepositoryCopy | None] = {copy.node_id: copy for copy in state.copies}
@@ -42,13 +42,13 @@ def observed(view: Reader, state: BackupState, volume: Volume, reports: Mapping[
         if copy is None or view.get(Node, node_id) is None:
             continue
         if state.identity in ("", copy.identity):
-            copies.append(replace(_bounded(copy), node_id=node_id, hostname=records.hostname(view, node_id)))
+            copies.append(replace(_sanitize_copy(copy), node_id=node_id, hostname=records.hostname(view, node_id)))
     state = replace(state, copies=copies)
-    is_mended = state.copy_error and len(_up(view, state)) == min(COPIES, len(view.all(Node)))
+    is_mended = state.copy_error and len(_find_reachable_copies(view, state)) == min(COPIES, len(view.all(Node)))
     return replace(state, copy_error="") if is_mended and _is_settled(view, state, volume) else state
 
 
-def _bounded(copy: RepositoryCopy) -> RepositoryCopy:
+def _sanitize_copy(copy: RepositoryCopy) -> RepositoryCopy:
     return RepositoryCopy(
         identity=copy.identity[:64],
         digest=copy.digest[:64],
@@ -58,24 +58,24 @@ def _bounded(copy: RepositoryCopy) -> RepositoryCopy:
     )
 
 
-def _up(view: Reader, state: BackupState) -> dict[str, RepositoryCopy]:
+def _find_reachable_copies(view: Reader, state: BackupState) -> dict[str, RepositoryCopy]:
     return {it.node_id: it for it in state.copies if not node_is_lost(view.get(Node, it.node_id))}
 
 
 def nodes_with(view: Reader, state: BackupState, snapshot: Snapshot) -> set[str]:
-    """The nodes that are up and have this backup."""
-    return {id_ for id_, copy in _up(view, state).items() if copy.has(snapshot)}
+    """Return the nodes that are up and have this backup."""
+    return {id_ for id_, copy in _find_reachable_copies(view, state).items() if copy.has(snapshot)}
 
 
-def _nodes_with_last(view: Reader, state: BackupState) -> set[str]:
+def _find_holders_of_last(view: Reader, state: BackupState) -> set[str]:
     return nodes_with(view, state, state.last) if state.last else set()
 
 
-def _ranked(view: Reader, state: BackupState, volume: Volume) -> list[str]:
-    """The nodes that are up, the best place for a copy first."""
-    copies, current = _up(view, state), _nodes_with_last(view, state)
+def _rank_nodes(view: Reader, state: BackupState, volume: Volume) -> list[str]:
+    """Return the nodes that are up, the best place for a copy first."""
+    copies, current = _find_reachable_copies(view, state), _find_holders_of_last(view, state)
 
-    def rank(node: Node) -> tuple[int, ...]:
+    def rank_node(node: Node) -> tuple[int, ...]:
         return (
             is_drained(node) and node.id != volume.node_id,
             node.id not in current,
@@ -86,8 +86,8 @@ def _ranked(view: Reader, state: BackupState, volume: Volume) -> list[str]:
             zlib.crc32(f"{node.id}{volume.name}".encode()),  # spreads the volumes over the hosts
         )
 
-    nodes = [node for node in sorted(view.all(Node), key=rank) if not node_is_lost(node)]
-    if offsite.applies(view, state):  # a manager that keeps a copy need not fetch one for each off-site job
+    nodes = [node for node in sorted(view.all(Node), key=rank_node) if not node_is_lost(node)]
+    if offsite.is_covered(view, state):  # a manager that keeps a copy need not fetch one for each off-site job
         managers = [node for node in nodes if node.manager_status]
         best = next((node for node in managers if not is_drained(node) and not disk_is_short(node)), None)
         nodes.sort(key=lambda node: node is not best)
@@ -95,34 +95,34 @@ def _ranked(view: Reader, state: BackupState, volume: Volume) -> list[str]:
 
 
 def _is_settled(view: Reader, state: BackupState, volume: Volume) -> bool:
-    copies = _up(view, state)
+    copies = _find_reachable_copies(view, state)
     are_equal = len({it.digest for it in copies.values()}) == 1
-    return are_equal and copies.keys() == set(_ranked(view, state, volume)[:COPIES])
+    return are_equal and copies.keys() == set(_rank_nodes(view, state, volume)[:COPIES])
 
 
-def with_peers(view: Reader, state: BackupState, volume: Volume, job: Job) -> Job:
-    """The job with the hosts that it may read from and write to."""
+def assign_peers(view: Reader, state: BackupState, volume: Volume, job: Job) -> Job:
+    """Return the job with the hosts that it may read from and write to."""
     if state.plan.repository != CLUSTER:
         return job
-    others = [node_id for node_id in _ranked(view, state, volume) if node_id != job.node_id]
+    others = [node_id for node_id in _rank_nodes(view, state, volume) if node_id != job.node_id]
     if job.repository or (job.action is JobAction.LIST and records.data_is_lost(view, volume)):
         return replace(job, holders=others, keepers=others)  # a host may have a copy that it has not reported
-    copies = _up(view, state)
+    copies = _find_reachable_copies(view, state)
     with_copy = [node_id for node_id in others if node_id in copies]
     return replace(job, holders=with_copy, keepers=others[:CANDIDATES])
 
 
-def best_source(view: Reader, state: BackupState, volume: Volume) -> str:
-    """A node that is up and has a copy; "" if there is none."""
-    copies, ranked = _up(view, state), _ranked(view, state, volume)
+def choose_source(view: Reader, state: BackupState, volume: Volume) -> str:
+    """Return a node that is up and has a copy; "" if there is none."""
+    copies, ranked = _find_reachable_copies(view, state), _rank_nodes(view, state, volume)
     full = {node.id for node in view.all(Node) if disk_is_full(node)}
     with_room = [node_id for node_id in ranked[:COPIES] if node_id not in full]  # a job's host keeps its copy
     return next((node_id for node_id in (*with_room, *ranked) if node_id in copies), "")
 
 
 def needs_copy(view: Reader, state: BackupState, volume: Volume, now: str) -> bool:
-    """Whether a copy job should start now."""
-    if state.job is not None or not state.identity or now < state.copy_at or not _up(view, state):
+    """Return whether a copy job should start now."""
+    if state.job is not None or not state.identity or now < state.copy_at or not _find_reachable_copies(view, state):
         return False
     return not _is_settled(view, state, volume) and not _awaits_reboot(view, state, now)
 
@@ -131,19 +131,19 @@ def _awaits_reboot(view: Reader, state: BackupState, now: str) -> bool:
     if state.outcomes and state.outcomes[0].action is JobAction.RESTORE:  # after a recovery, nobody expects the host
         return False
     nodes = [node for it in state.copies if (node := view.get(Node, it.node_id)) is not None]
-    if len(_up(view, state)) >= COPIES or any(map(is_drained, nodes)):
+    if len(_find_reachable_copies(view, state)) >= COPIES or any(map(is_drained, nodes)):
         return False
     return any(node_is_lost(node) and seconds_between(node.updated_at, now) < REBOOT for node in nodes)
 
 
 def not_handed_over(view: Reader, node_id: str) -> list[str]:
-    """The repositories that a drained node must still pass on before it is removed, each with its obstacle."""
+    """Return the repositories that a drained node must still pass on before it is removed, each with its obstacle."""
     others = [node for node in view.all(Node) if node.id != node_id and not node_is_lost(node)]
     undrained = [node for node in others if not is_drained(node)]
     wanted = min(COPIES, len(undrained)) if undrained else min(1, len(others))
     found = []
     for state in view.all(BackupState):
-        current = _nodes_with_last(view, state)
+        current = _find_holders_of_last(view, state)
         if node_id not in current or (volume := subject(view, state.id)) is None:
             continue
         needed = min(wanted, 1) if volume.node_id == node_id else wanted  # an owner keeps its copy
@@ -153,8 +153,8 @@ def not_handed_over(view: Reader, node_id: str) -> list[str]:
     return sorted(found)
 
 
-def problem(state: BackupState) -> str:
-    """What a user must put right; "" if nothing."""
+def describe_problem(state: BackupState) -> str:
+    """Return the replication problem that a user must fix, or ""."""
     if state.plan.repository != CLUSTER or state.last is None or state.last.is_from_elsewhere:
         return ""
     if state.job is None and not any(it.has(state.last) for it in state.copies):
@@ -162,11 +162,11 @@ def problem(state: BackupState) -> str:
     return f"the backups cannot be copied to another host: {state.copy_error}" if state.copy_error else ""
 
 
-def warning(view: Reader, state: BackupState, volume: Volume) -> str:
-    """Why the loss of the volume's owner would take the last backup too; "" if it would not."""
+def describe_risk(view: Reader, state: BackupState, volume: Volume) -> str:
+    """Return a warning if the last backup would be lost with the volume's owner, or ""."""
     if state.plan.repository != CLUSTER or state.last is None or nodes_with(view, state, state.last) - {volume.node_id}:
         return ""
-    if offsite.applies(view, state) and not offsite.is_behind(state):
+    if offsite.is_covered(view, state) and not offsite.is_behind(state):
         return ""
-    advice = "; add a host, or use a repository off the site" if len(view.all(Node)) == 1 else ""
+    advice = "; add a host, or use an off-site repository" if len(view.all(Node)) == 1 else ""
     return f"no running host besides {volume.hostname} has the last backup{advice}"

@@ -30,10 +30,10 @@ from . import findings, jobs, offsite, places, recovery, replication, sets
 MIN_PREFIX = 4  # characters of a backup's id
 
 
-def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
+def start_restore(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
     """Check a restore, and start it unless it is a dry run. Raises BadRequest, NotFound, Conflict."""
     state = jobs.state_of(tx, volume)
-    snapshot = _chosen(tx, volume, state, request)
+    snapshot = _choose_backup(tx, volume, state, request)
     if request.to:
         _check_new_name(tx, request.to)
         node = reader(tx, volume, request.node)
@@ -41,7 +41,7 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
             node = _find_stand_in(tx, state, snapshot) or node
     else:
         node = _check_in_place(tx, volume, snapshot, request)
-    warnings = [] if request.to else _warnings(tx, volume, state, snapshot)
+    warnings = [] if request.to else _list_warnings(tx, volume, state, snapshot)
     if not request.snapshot:
         warnings += findings.describe_newer(tx, state, volume)
     host, names = records.hostname(tx, node.id), [request.to or volume.name]
@@ -55,7 +55,7 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
         return answer
     job = Job(id=new_id(rng), action=JobAction.RESTORE, node_id=node.id, started_at=tx.now, snapshot=snapshot)
     is_recovery = not request.to and records.data_is_lost(tx, volume)
-    jobs.begin(tx, volume, replace(job, to=request.to, recovery=is_recovery, repository=snapshot.repository))
+    jobs.begin_job(tx, volume, replace(job, to=request.to, recovery=is_recovery, repository=snapshot.repository))
     return replace(answer, job=job.id)
 
 
@@ -71,7 +71,7 @@ def check_commit(tx: Tx, volume: Volume, job: Job) -> None:
         )
 
 
-def commit(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
+def commit_restore(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
     """Make the restored folder the data of its volume. Raises ClusterError before it writes anything."""
     check_commit(tx, volume, job)
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
@@ -83,32 +83,32 @@ def commit(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Ran
 
 
 def _is_outdated(view: Reader, volume: Volume, job: Job) -> bool:
-    """A snapshot of the cluster's state can bring back a job that has ended long ago."""
+    """Return whether a host has a newer generation than expected. A restored state can bring back an old job."""
     known = max(volume.generation, job.snapshot.generation - 1 if job.recovery and job.snapshot else 0)
     markers = (records.marker_of(found, volume) for found in records.found_anywhere(view, volume.name).values())
     return any(marker is not None and marker.generation > known for marker in markers)
 
 
-def after_recovery(state: BackupState, job: Job, now: str) -> BackupState:
-    """The state with a backup that is due at once, if one was missed or the volume's own repository lacks the data."""
+def schedule_backup_after_recovery(state: BackupState, job: Job, now: str) -> BackupState:
+    """Make a backup due after a recovery, if one was missed or the volume's own repository lacks the data."""
     is_owed = state.failure is not None or (job.snapshot is not None and job.snapshot.is_from_elsewhere)
     return replace(state, retry_at=now, failures=0) if job.recovery and is_owed else state
 
 
 def _find_stand_in(view: Reader, state: BackupState, snapshot: Snapshot) -> Node | None:
     """Return a manager with room that can read the backup. A worker gets the password only if the user names it."""
-    if places.plan_of(state, snapshot.repository).repository.startswith("/"):
+    if places.find_plan(state, snapshot.repository).repository.startswith("/"):
         return None
-    return next((it for it in offsite.managers(view) if accepts_tasks(it) and not disk_is_full(it)), None)
+    return next((it for it in offsite.rank_managers(view) if accepts_tasks(it) and not disk_is_full(it)), None)
 
 
 def reader(view: Reader, volume: Volume, term: str) -> Node:
-    """The node that reads the repository: the one named, else the owner, one with a copy or any. Raises Conflict."""
+    """Choose the node that reads the repository: the named one, the owner, one with a copy, or any. Raises Conflict."""
     if term:
-        return recovery.ready_node(view, term)
+        return recovery.find_ready_node(view, term)
     owner = view.get(Node, volume.node_id)
     state = view.get(BackupState, volume.id)
-    source = view.get(Node, replication.best_source(view, state, volume)) if state is not None else None
+    source = view.get(Node, replication.choose_source(view, state, volume)) if state is not None else None
     others = sorted(view.all(Node), key=lambda node: (not accepts_tasks(node), rate_shortage(node)))
     for node in (owner, source, *others):
         if node is not None and not node_is_lost(node):
@@ -116,12 +116,14 @@ def reader(view: Reader, volume: Volume, term: str) -> Node:
     raise Conflict("all nodes are down")
 
 
-def _chosen(view: Reader, volume: Volume, state: BackupState, request: VolumeRestoreRequest) -> Snapshot:
+def _choose_backup(view: Reader, volume: Volume, state: BackupState, request: VolumeRestoreRequest) -> Snapshot:
     hint, term = f"see swarm volume backups {volume.name}", request.snapshot
     listed = [*state.snapshots, *offsite.snapshots(view, state)]
     searched = []
-    if findings.current(view, state, volume) is not None:  # those of the chosen node first, so that it can read them
-        node_id = recovery.ready_node(view, request.node).id if request.node else ""
+    if (
+        findings.get_current_search(view, state, volume) is not None
+    ):  # those of the chosen node first, so that it can read them
+        node_id = recovery.find_ready_node(view, request.node).id if request.node else ""
         searched = findings.readable(view, state, volume, node_id) + findings.readable(view, state, volume)
     elif state.last is not None and state.last.repository:
         listed.append(state.last)
@@ -150,7 +152,7 @@ def _check_new_name(view: Reader, name: str) -> None:
 
 
 def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeRestoreRequest) -> Node:
-    """The node that gets the data."""
+    """Check a restore that replaces the volume's data, and return the node that gets the data."""
     if snapshot.dump:
         raise Conflict(
             f"backup {snapshot.id[:8]} is a command's output, which cannot replace the files of volume {volume.name}; "
@@ -163,34 +165,38 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
     if not request.dry_run and request.replace_generation != volume.generation:
         changed = request.replace_generation is not None
         raise Conflict(
-            f"volume {volume.name} has changed since the consent was given; try again"
+            f"volume {volume.name} has changed since the restore was confirmed; try again"
             if changed
-            else f"a restore replaces the data of volume {volume.name}; consent with ReplaceGeneration"
+            else f"a restore replaces the data of volume {volume.name}; confirm with ReplaceGeneration"
         )
     if records.data_is_lost(tx, volume):
-        wanted = recovery.ready_node(tx, request.node).id if request.node else ""
-        return recovery.ready_node(tx, recovery.NewOwners(tx, parse_rfc3339(tx.now)).choose(volume, wanted))
-    node = recovery.ready_node(tx, request.node or volume.node_id)
+        wanted = recovery.find_ready_node(tx, request.node).id if request.node else ""
+        return recovery.find_ready_node(tx, recovery.NewOwners(tx, parse_rfc3339(tx.now)).choose(volume, wanted))
+    node = recovery.find_ready_node(tx, request.node or volume.node_id)
     if node.id != volume.node_id:
         raise Conflict(f"volume {volume.name} is restored on its owner, {volume.hostname}; move it first, or use --to")
     return node
 
 
-def _warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapshot) -> list[str]:
+def _list_warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapshot) -> list[str]:
     found, saved_together = [], {volume.id, *(partner.id for _, partner in sets.list_partners(view, volume))}
     if findings.newest(state, volume, [snapshot]) is None:
         found.append("this backup holds earlier data of that name, possibly from another cluster")
     if jobs.is_lost(view, volume.node_id):
-        found.append(f"{volume.hostname} must be switched off: if it is only cut off, its task still runs")
-    elif others := [it for it in recovery.group_of(view, volume) if it.id not in saved_together]:
+        found.append(f"{volume.hostname} must be switched off: if it is only disconnected, its task still runs")
+    elif others := [it for it in recovery.find_group(view, volume) if it.id not in saved_together]:
         names = ", ".join(it.name for it in others)
-        found.append(f"the other volumes of its tasks keep their present data: {names}")
-    found += recovery.failed_proof(view, volume, snapshot)
-    return found + (recovery.doubts(view, volume, snapshot) if records.data_is_lost(view, volume) else _missing(state))
+        found.append(f"the other volumes of its tasks keep their current data: {names}")
+    found += recovery.describe_failed_proof(view, volume, snapshot)
+    return found + (
+        recovery.list_newer_data_warnings(view, volume, snapshot)
+        if records.data_is_lost(view, volume)
+        else _describe_missing_last(state)
+    )
 
 
-def _missing(state: BackupState) -> list[str]:
-    """A folder that hosts do not share can hold only some of the backups."""
+def _describe_missing_last(state: BackupState) -> list[str]:
+    """Return a warning if the repository lacks the last backup, as a folder that hosts do not share can."""
     last = state.last
     if last is None or last.is_from_elsewhere or any(it.id == last.id for it in state.snapshots):
         return []

@@ -42,7 +42,7 @@ MAX_OF_FOLDER = 20
 
 
 def is_needed(view: Reader, volume: Volume) -> bool:
-    """Whether a listing of the volume's backups is a search."""
+    """Return whether a listing of the volume's backups is a search."""
     return levels.current(view) >= V0_7 and records.data_is_lost(view, volume)
 
 
@@ -59,16 +59,16 @@ def start(tx: Tx, volume: Volume, reader: Node, rng: random.Random) -> Started:
             id=new_id(rng),
             generation=volume.generation,
             last=state.last.job if state.last is not None else "",
-            places=list(_places(tx, state, reader)),
+            places=list(_list_places(tx, state, reader)),
             is_running=True,
         )
         tx.update(replace(state, search=search))
-        proceed(tx, volume, rng)
+        advance_search(tx, volume, rng)
     return Started(job=search.id, volumes=[volume.name], hostname=records.hostname(tx, reader.id))
 
 
-def _places(view: Reader, state: BackupState, reader: Node) -> Iterator[SearchPlace]:
-    """The nearest first, because of two equal backups the first is restored."""
+def _list_places(view: Reader, state: BackupState, reader: Node) -> Iterator[SearchPlace]:
+    """Yield the places to search, the nearest first, because the first of two equal backups is restored."""
     others = sorted((it for it in view.all(Node) if it.id != reader.id and not node_is_lost(it)), key=lambda it: it.id)
     plans = [state.plan, *(it.plan for it in state.former)]
     for plan in plans:
@@ -78,7 +78,7 @@ def _places(view: Reader, state: BackupState, reader: Node) -> Iterator[SearchPl
         yield SearchPlace(repository=CLUSTER, offsite=True)
 
 
-def proceed(tx: Tx, volume: Volume, rng: random.Random) -> None:
+def advance_search(tx: Tx, volume: Volume, rng: random.Random) -> None:
     """Ask the next place unless one is being asked. After the last one, end the search. Raises HasJob."""
     while (state := tx.get(BackupState, volume.id)) is not None and state.search and state.search.is_running:
         search = state.search
@@ -86,15 +86,15 @@ def proceed(tx: Tx, volume: Volume, rng: random.Random) -> None:
             return
         place = search.next_place
         if search.generation != volume.generation:
-            tx.update(_ended(state, search, tx.now, "the volume was replaced meanwhile"))
+            tx.update(_end_search(state, search, tx.now, "the volume was replaced meanwhile"))
         elif place is None:
-            tx.update(_ended(state, search, tx.now, findings.doubt(state, volume, search)))
+            tx.update(_end_search(state, search, tx.now, findings.explain_incomplete_search(state, volume, search)))
         elif search.job:  # it ended without a list
             error = next((it.error for it in state.outcomes if it.job == search.job), "")
             tx.update(replace(state, search=search.answered(replace(place, error=error or "it gave no answer"))))
         else:
             try:
-                job = _ask(tx, state, volume, place, rng)
+                job = _ask_place(tx, state, volume, place, rng)
             except jobs.HasJob:
                 raise
             except Conflict as error:
@@ -103,7 +103,7 @@ def proceed(tx: Tx, volume: Volume, rng: random.Random) -> None:
                 tx.update(replace(jobs.state_of(tx, volume), search=replace(search, job=job)))
 
 
-def _ask(tx: Tx, state: BackupState, volume: Volume, place: SearchPlace, rng: random.Random) -> str:
+def _ask_place(tx: Tx, state: BackupState, volume: Volume, place: SearchPlace, rng: random.Random) -> str:
     """Start the listing of one place. Returns its job's id. Raises Conflict."""
     former = "" if place.repository == state.plan.repository else place.repository
     if place.offsite:
@@ -118,12 +118,14 @@ def _ask(tx: Tx, state: BackupState, volume: Volume, place: SearchPlace, rng: ra
         may_create=_may_be_absent(state, place),
         repository=former,
     )
-    jobs.begin(tx, volume, job)
+    jobs.begin_job(tx, volume, job)
     return job.id
 
 
 def _may_be_absent(state: BackupState, place: SearchPlace) -> bool:
-    """A server or shared folder that held backups and has no repository now is a fault, such as a failed mount."""
+    """Return whether this place may lack a repository.
+
+    If a server or shared folder held backups, a missing repository is an error, such as a failed mount."""
     last = state.last
     if last is None or last.is_from_elsewhere or place.repository != state.plan.repository:
         return True
@@ -134,20 +136,22 @@ def is_asking(state: BackupState, job: Job) -> bool:
     return state.search is not None and state.search.job == job.id
 
 
-def answered(
+def record_answer(
     view: Reader, state: BackupState, volume: Volume, job: Job, listed: list[Snapshot], result: PartResult
 ) -> BackupState:
-    """The state with the list of the place that this job has asked. The result's texts must have been checked."""
+    """Return the state with the list of the place that this job has asked.
+
+    The result's texts must have been checked."""
     search = state.search
     if search is None or not is_asking(state, job) or (place := search.next_place) is None:
         return state
     disk = (place.hostname if result.on_host else "") if place.is_folder else None
-    found = findings.worth_storing(state, volume, listed)
+    found = findings.select_backups_to_store(state, volume, listed)
     if sets.list_partners(view, volume):
         found = newest_first({*found, *(listed[:MAX_OF_FOLDER] if place.is_folder else listed)})
     found = [replace(it, hostname=disk, offsite=place.offsite, repository=job.repository) for it in found]
     search = search.answered(replace(place, snapshots=found, error=result.copy_error))
-    # The repository was begun again after the state was saved, so the host has passed over the other copies.
+    # The repository was recreated after the state was saved, so the host has skipped the other copies.
     is_another = state.plan.repository == place.repository == CLUSTER and state.identity not in ("", result.identity)
     is_first = sum(it.repository == CLUSTER and not it.offsite for it in search.places) == 1
     if listed and is_another and is_first and not place.offsite:
@@ -155,14 +159,14 @@ def answered(
     return replace(state, search=search)
 
 
-def _ended(state: BackupState, search: BackupSearch, now: str, error: str) -> BackupState:
+def _end_search(state: BackupState, search: BackupSearch, now: str, error: str) -> BackupState:
     outcome = JobOutcome(job=search.id, action=JobAction.LIST, ended_at=now, error=error)
     outcomes = [outcome, *state.outcomes][: jobs.OUTCOMES]
     return replace(state, search=replace(search, job="", is_running=False), outcomes=outcomes)
 
 
 def shown_job(state: BackupState) -> Job | None:
-    """The volume's job as clients see it: a search is one listing, from its first place to its last."""
+    """Return the volume's job as clients see it: a search is one listing, from its first place to its last."""
     search = state.search
     if search is None or not search.is_running:
         return state.job

@@ -1,4 +1,4 @@
-"""Whether the services of a recovered volume can start. Pure."""
+"""Checks whether the services of a recovered volume can start. Pure."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 
-def missing_images(view: Reader, volume: Volume) -> list[str]:
-    """What the cluster knows beforehand."""
+def describe_missing_images(view: Reader, volume: Volume) -> list[str]:
+    """Return a message for each image of the volume's services that no running host has."""
     return [
         f"service {service.spec.name} cannot start, because no running host has its image {image.reference}; "
         "build it again with swarm deploy"
@@ -23,7 +23,9 @@ def missing_images(view: Reader, volume: Volume) -> list[str]:
 
 
 def unstarted(view: Reader, volume: Volume) -> Unstarted | None:
-    """What the tasks show afterwards. This covers a tag that a registry has dropped, and clusters below level 4."""
+    """Return why a service of the volume has not started, according to its tasks, or None.
+
+    This also covers a tag that a registry has deleted, and clusters below level 4."""
     for service in records.services_of(view, volume.name):
         tasks = [it for it in view.find(Task, volume=volume.name) if it.service_id == service.id]
         tasks.sort(key=lambda it: it.created_at)

@@ -29,7 +29,7 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
     if sum(map(bool, (request.to, request.together, request.allow_mix))) > 1:
         raise BadRequest("--to, --together and --allow-mix exclude each other")
     if request.to or not sets.list_partners(tx, volume):
-        return restores.start(tx, volume, request, rng)
+        return restores.start_restore(tx, volume, request, rng)
     choice = sets.SetChoice(None)
     if not request.snapshot and not request.allow_mix:
         is_recovery = records.data_is_lost(tx, volume) and not request.together
@@ -37,7 +37,7 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
         choice = sets.choose_backup(tx, volume, partial(findings.readable, tx), settled)
         if choice.note and choice.snapshot is not None:
             request = replace(request, snapshot=choice.snapshot.id)
-    started = restores.start(tx, volume, request, rng)
+    started = restores.start_restore(tx, volume, request, rng)
     assert started.snapshot is not None
     mix, advice = "", [] if request.together else _advise_rest(tx, volume, started.snapshot)
     if request.together:
@@ -83,10 +83,13 @@ def _advise_rest(view: Reader, volume: Volume, snapshot: Snapshot) -> list[str]:
         if sets.find_restored_job(view, state, partner, volume) == snapshot.job:
             continue
         if (twin := _find_twin(view, state, partner, snapshot)) is None:
-            advice.append(f"{partner.name} is saved with it, but has no backup of the same instant")
+            advice.append(f"{partner.name} is backed up with it, but has no backup of the same instant")
         else:
             command = f"swarm volume restore {partner.name} {twin.id[:8]}"
-            advice.append(f"{partner.name} was saved with it; to avoid a mix, run {command} before the service starts")
+            advice.append(
+                f"{partner.name} was backed up with it; to avoid data of different times, "
+                f"run {command} before the service starts"
+            )
     return advice
 
 
@@ -104,7 +107,7 @@ def _start_partners(
             )
         consent = request.partner_generations.get(partner.name)
         theirs = VolumeRestoreRequest(snapshot=twin.id, node=request.node, replace_generation=consent)
-        others.append(restores.start(tx, partner, replace(theirs, dry_run=request.dry_run), rng))
+        others.append(restores.start_restore(tx, partner, replace(theirs, dry_run=request.dry_run), rng))
         members.append((partner, others[-1].job))
     for member, _ in () if request.dry_run else members:
         state = jobs.state_of(tx, member)
@@ -128,10 +131,10 @@ def find_failed_partner(view: Reader, job: Job) -> str:
     return ""
 
 
-def commit(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
+def commit_restore(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
     """Commit a job whose data is downloaded, with those of its partners. Raises ClusterError before it writes."""
     if not job.partner_jobs:
-        return restores.commit(tx, state, volume, job, rng)
+        return restores.commit_restore(tx, state, volume, job, rng)
     members = []
     for volume_id in job.partner_jobs:
         theirs, partner = tx.get(BackupState, volume_id), tx.get(Volume, volume_id)
@@ -147,7 +150,7 @@ def commit(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Ran
 
 
 def _commit_member(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
-    state = restores.commit(tx, state, volume, job, rng)
+    state = restores.commit_restore(tx, state, volume, job, rng)
     # If one volume went back to its former data after a failed installation, the task would start on a mix.
     tx.update(replace(records.find_volume(tx, volume.name), fallback=None))
     return state

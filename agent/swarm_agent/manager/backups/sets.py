@@ -33,7 +33,7 @@ class SetChoice(NamedTuple):
 
 
 def list_partners(view: Reader, volume: Volume) -> list[tuple[BackupState, Volume]]:
-    """Return the other volumes that the labels save with this one. Without labels, its last backup job tells."""
+    """Return the other volumes that are backed up with this one, by the labels or else by its last backup job."""
     if (use := plans.uses(view).get(volume.name)) is not None:
         others = [records.by_name(view, name) for name in use.together if name != volume.name]
     else:
@@ -57,12 +57,12 @@ def choose_backup(
     `settled` names the partners that keep their data, each with the result of `find_restored_job`. A partner without
     any backup of its files is left out, because that loss needs the user's consent anyway."""
     state, settled = view.get(BackupState, volume.id), settled or {}
-    own = findings.rank_own(state, volume, list_backups(state, volume)) if state is not None else []
+    own = findings.rank_own_backups(state, volume, list_backups(state, volume)) if state is not None else []
     if not own or own[0].dump:
         return SetChoice(own[0] if own else None)
     newest, offers = own[0], {volume.name: [it.job for it in own]}
     for other_state, other in list_partners(view, volume):
-        ranked = findings.rank_own(other_state, other, list_backups(other_state, other))
+        ranked = findings.rank_own_backups(other_state, other, list_backups(other_state, other))
         if settled.get(other.name) or any(not it.dump for it in ranked):
             offers[other.name] = [settled[other.name]] if other.name in settled else [it.job for it in ranked]
     job = _find_common_job(list(offers.values()))
@@ -73,7 +73,10 @@ def choose_backup(
     if chosen is newest:
         return SetChoice(newest)
     names = ", ".join(name for name, jobs in offers.items() if newest.job not in jobs)
-    note = f"its newer backup {newest.id[:8]} of {newest.time[:19]}Z is skipped: {names} cannot get the same instant"
+    note = (
+        f"its newer backup {newest.id[:8]} of {newest.time[:19]}Z is skipped: "
+        f"{names} cannot be restored to the same instant"
+    )
     return SetChoice(chosen, note=note)
 
 
@@ -85,9 +88,9 @@ def _find_common_job(offers: Sequence[Sequence[str]]) -> str:
 
 
 def describe_mix(name: str, snapshot: Snapshot, partners: str) -> str:
-    """Return the sentence that tells a user of a mix."""
+    """Return the message about partners that would have data of different times."""
     backup = f"backup {snapshot.id[:8]} of {snapshot.time[:19]}Z"
-    return f"{name} would get {backup}, but {partners}, which is saved with it, would have data of another time"
+    return f"{name} would get {backup}, but {partners}, which is backed up with it, would have data of another time"
 
 
 def find_restored_job(view: Reader, state: BackupState, partner: Volume, volume: Volume) -> str:
@@ -112,7 +115,7 @@ def describe_present_mix(view: Reader, state: BackupState, volume: Volume) -> st
         if theirs.last and not theirs.last.dump and find_restored_job(view, theirs, partner, volume) != job:
             apart.append(partner.name)
     names = ", ".join(apart)
-    return names and f"{volume.name} was restored, but {names}, which is saved with it, has data of another time"
+    return names and f"{volume.name} was restored, but {names}, which is backed up with it, has data of another time"
 
 
 def find_settled(view: Reader, volume: Volume) -> dict[str, str]:

@@ -1,5 +1,6 @@
-"""The backups that `swarm.backup.keep` does not remove: those that a rollback may need, the one last restored,
-and the last complete set of each place."""
+"""Finds the backups that retention (`swarm.backup.keep`) never deletes.
+
+These are the backups that a rollback may need, the one last restored, and the last complete set of each place."""
 
 from __future__ import annotations
 
@@ -9,8 +10,8 @@ from swarm_agent.store.view import Reader
 
 
 def of_volume(view: Reader, state: BackupState, volume: str) -> list[str]:
-    """The jobs of all spared backups."""
-    return sorted({*of_deployments(view, volume), state.restored_from} - {""})
+    """Return the jobs of the backups that a rollback may need, and of the backup last restored."""
+    return sorted({*list_deployment_jobs(view, volume), state.restored_from} - {""})
 
 
 def list_held_sets(view: Reader, state: BackupState, job: Job) -> list[str]:
@@ -21,19 +22,19 @@ def list_held_sets(view: Reader, state: BackupState, job: Job) -> list[str]:
     others = [other for id_ in state.saved_with if (other := view.get(BackupState, id_)) is not None]
     if not others or job.expire_now:
         return []
-    theirs = [{it.job for it in _list_copied(other, job)} for other in others]
-    return [it.job for it in _list_copied(state, job) if all(it.job in jobs for jobs in theirs if jobs)][:1]
+    theirs = [{it.job for it in _list_copied_backups(other, job)} for other in others]
+    return [it.job for it in _list_copied_backups(state, job) if all(it.job in jobs for jobs in theirs if jobs)][:1]
 
 
-def _list_copied(state: BackupState, job: Job) -> list[Snapshot]:
+def _list_copied_backups(state: BackupState, job: Job) -> list[Snapshot]:
     if job.action is JobAction.OFFSITE:
         return state.offsite.snapshots if state.offsite is not None else []
     copies = [copy for copy in state.copies if copy.node_id != job.node_id]
     return [it for it in state.snapshots if any(copy.has(it) for copy in copies)]
 
 
-def of_deployments(view: Reader, volume: str) -> list[str]:
-    """The jobs of the volume's first backup after each kept deployment, and of its newest one."""
+def list_deployment_jobs(view: Reader, volume: str) -> list[str]:
+    """Return the jobs of the volume's first backup after each kept deployment, and of its newest one."""
     jobs: set[str] = set()
     for stack in {one.stack for one in view.all(Deployment) if any(it.volume == volume for it in one.backups)}:
         is_needed, newest = False, list[str]()

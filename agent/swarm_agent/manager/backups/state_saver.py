@@ -25,7 +25,7 @@ PERIOD = 2.0  # seconds between passes while a change waits
 
 
 class StateSaver(SingleLoop):
-    """Runs on the leader. The loop for backups starts the backup, and repeats it after a failure."""
+    """Requests state backups on the leader. `BackupLoop` starts each backup, and retries it after a failure."""
 
     NAME = "state-saver"
 
@@ -44,7 +44,7 @@ class StateSaver(SingleLoop):
         return change.kind is FeatureLevel or (change.kind is BackupState and (change.new or change.old).id == STATE)
 
     async def reconcile(self) -> None:
-        unsaved, now = _find_unsaved(self._store.view()), self._clock()
+        unsaved, now = _find_unsaved_digest(self._store.view()), self._clock()
         if not self._unsaved:
             self._first_change = now
         if unsaved != self._unsaved:
@@ -56,7 +56,7 @@ class StateSaver(SingleLoop):
             self._unsaved = ""
 
 
-def _find_unsaved(view: Reader) -> str:
+def _find_unsaved_digest(view: Reader) -> str:
     """Return the digest of the state if it needs a backup and can get one now; otherwise ""."""
     state = view.get(BackupState, STATE)
     if state is None or not state.plan.schedule or levels.current(view) < V0_8:
@@ -70,5 +70,5 @@ def _find_unsaved(view: Reader) -> str:
 
 def _request_backup(tx: Tx) -> None:
     state = tx.get(BackupState, STATE)
-    if state is not None and (digest := _find_unsaved(tx)):
+    if state is not None and (digest := _find_unsaved_digest(tx)):
         tx.update(replace(state, changes=digest, retry_at=tx.now, failures=0))

@@ -45,7 +45,7 @@ from . import (
     search,
     set_restores,
 )
-from .health import due_after
+from .health import find_next_due
 
 DOWN_FOR = 60.0
 """Seconds after which the job of a host that is down has failed. It survives a short network fault."""
@@ -60,8 +60,8 @@ _NO_ROOM = re.compile(
 _TAG = re.compile(r"[0-9a-z-]{1,64}")
 
 
-def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | None, now: str) -> BackupState | None:
-    """The state after the labels' changes. A volume that loses its labels keeps its repository, without a schedule."""
+def apply_labels(state: BackupState | None, volume: Volume, use: plans.Coverage | None, now: str) -> BackupState | None:
+    """Apply changed labels to the state. A volume that loses its labels keeps its repository, without a schedule."""
     if state is None:
         if use is None:
             return None
@@ -70,7 +70,7 @@ def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | No
     series = f"{volume.id}-{volume.emptied}" if volume.emptied else volume.id
     series = state.series if volume.id == STATE else series
     if plan.repository != state.plan.repository or series != state.series:
-        state = jobs.ended(state, now, "the repository or the volume has changed") if state.job else state
+        state = jobs.end_job(state, now, "the repository or the volume has changed") if state.job else state
         listed = state.snapshots if plan.repository == state.plan.repository else []
         state = replace(state, series=series, last=None, failure=None, snapshots=listed)
     if plan.repository != state.plan.repository:
@@ -97,44 +97,49 @@ def declare_state(tx: Tx, plan: BackupPlan | None) -> None:
             BackupState(id=STATE, plan=plan, series=tx.all(Cluster)[0].id, scheduled_to=tx.now, covered_to=tx.now)
         )
     else:
-        state = declared(known, cluster_state.as_volume(tx, known), cluster_state.coverage(plan), tx.now) or known
+        state = (
+            apply_labels(known, cluster_state.make_state_volume(tx, known), cluster_state.make_coverage(plan), tx.now)
+            or known
+        )
         tx.update(former_keep.remember_rules(tx, known, state))
 
 
 # --- a running job ---------------------------------------------------------------------------------------------------
 
 
-def follow(tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | None, rng: random.Random) -> BackupState:
-    """The state after the news about its job. `progress` comes from the job's host."""
+def follow_job(
+    tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | None, rng: random.Random
+) -> BackupState:
+    """Return the state after its job's progress or result. `progress` comes from the job's host."""
     job = state.job
     if job is None:
         return state
     if job.committed:
-        return _installing(tx, state, job, records.by_name(tx, job.to) if job.to else volume)
+        return _follow_installation(tx, state, job, records.by_name(tx, job.to) if job.to else volume)
     result = next((it for it in progress.results if it.volume_id == volume.id), None) if progress else None
-    obstacle = _obstacle(tx, state, job, volume)
+    obstacle = _find_obstacle(tx, state, job, volume)
     if result is not None and (job.action is not JobAction.RESTORE or not obstacle):
-        return _finished(tx, state, job, volume, result, rng)
+        return _finish_job(tx, state, job, volume, result, rng)
     if obstacle:
-        return jobs.ended(state, tx.now, obstacle)
-    return replace(state, job=replace(job, step=printable(progress.step))) if progress is not None else state
+        return jobs.end_job(state, tx.now, obstacle)
+    return replace(state, job=replace(job, step=sanitize_text(progress.step))) if progress is not None else state
 
 
-def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
+def _find_obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
     if job.action is JobAction.COPY:
-        return _gone(tx, job, tx.now)
+        return _describe_lost_host(tx, job, tx.now)
     if volume.generation != job.generation and job.action is not JobAction.LIST and not job.to:
         return "the volume was moved or replaced meanwhile"
     try:
-        plans.access(tx, places.plan_of(state, job.repository), volume.name)
+        plans.access(tx, places.find_plan(state, job.repository), volume.name)
         if job.offsite:
             offsite.order(tx, places.as_read_by(state, job), volume.name)
     except ValueError as error:
         return str(error)
-    return _gone(tx, job, tx.now) or set_restores.find_failed_partner(tx, job)
+    return _describe_lost_host(tx, job, tx.now) or set_restores.find_failed_partner(tx, job)
 
 
-def _gone(view: Reader, job: Job, now: str) -> str:
+def _describe_lost_host(view: Reader, job: Job, now: str) -> str:
     node = view.get(Node, job.node_id)
     if node is None:
         return "its node was removed"
@@ -142,75 +147,77 @@ def _gone(view: Reader, job: Job, now: str) -> str:
     return f"{records.hostname(view, node.id)} is down" if long_down else ""
 
 
-def _finished(
+def _finish_job(
     tx: Tx, state: BackupState, job: Job, volume: Volume, result: PartResult, rng: random.Random
 ) -> BackupState:
     error = describe_error(tx, job, result)
     if job.action is JobAction.COPY:
-        return jobs.ended(state, tx.now, error or printable(result.copy_error))
+        return jobs.end_job(state, tx.now, error or sanitize_text(result.copy_error))
     if levels.current(tx) >= V0_7 and state.id != STATE and not search.is_asking(state, job):
-        state = passwords.after_job(state, job, error)
-    listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _checked(tx, it))]
+        state = passwords.record_job_result(state, job, error)
+    listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _sanitize_snapshot(tx, it))]
     if result.snapshots is not None and not error:
-        answer = replace(result, copy_error=printable(result.copy_error))
-        state = search.answered(tx, state, volume, job, listed, answer)
+        answer = replace(result, copy_error=sanitize_text(result.copy_error))
+        state = search.record_answer(tx, state, volume, job, listed, answer)
     if job.offsite and job.action is JobAction.LIST:
-        return jobs.ended(replace(state, offsite=with_offsite_list(tx, offsite.copy_of(state), result)), tx.now, error)
+        return jobs.end_job(
+            replace(state, offsite=record_offsite_list(tx, offsite.copy_of(state), result)), tx.now, error
+        )
     if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity) and not job.repository:
         state = replace(state, identity=result.identity)
     if result.snapshots is not None and not job.repository:
-        state = _with_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
+        state = _record_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
     if job.action is JobAction.BACKUP:
-        written = _checked(tx, result.snapshot) if result.snapshot is not None else None
-        written = _placed(state, written)
-        state = jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
+        written = _sanitize_snapshot(tx, result.snapshot) if result.snapshot is not None else None
+        written = _add_hostname(state, written)
+        state = jobs.end_job(state, tx.now, error or ("" if written else "the host reported no backup"), written)
         state = _note_expired(tx, state, result) if job.cause is BackupCause.MANUAL else state
         is_alone = state.plan.repository == CLUSTER and not result.keeper and len(tx.all(Node)) > 1
-        return _uncopied(state, records.hostname(tx, job.node_id), result) if written and is_alone else state
+        return _record_copy_failure(state, records.hostname(tx, job.node_id), result) if written and is_alone else state
     if job.action is JobAction.RESTORE and not error:
         try:
-            return set_restores.commit(tx, state, volume, job, rng)
+            return set_restores.commit_restore(tx, state, volume, job, rng)
         except ClusterError as refusal:
             error = str(refusal)
     elif job.action is JobAction.RESTORE and not _NO_ROOM.search(error):
-        other = findings.after_failure(tx, state, volume, job)
+        other = findings.suggest_other_backup(tx, state, volume, job)
         error = f"{error.rstrip('.')}. If this backup is damaged, {other}" if other else error
-    return jobs.ended(state, tx.now, error)
+    return jobs.end_job(state, tx.now, error)
 
 
 def describe_error(view: Reader, job: Job, result: PartResult) -> str:
     """Return a job's error as it may be stored. One about a full disk names the host."""
-    error, host = printable(result.error), records.hostname(view, job.node_id)
+    error, host = sanitize_text(result.error), records.hostname(view, job.node_id)
     return f"on {host}: {error}; see swarm disk usage {host}" if _NO_ROOM.search(error) else error
 
 
 def _note_expired(view: Reader, state: BackupState, result: PartResult) -> BackupState:
     """Return the state whose last outcome names the backups that its job has deleted."""
     outcome, *earlier = state.outcomes
-    named = [checked for it in result.expired[:MAX_NAMED] if (checked := _checked(view, it))]
+    named = [checked for it in result.expired[:MAX_NAMED] if (checked := _sanitize_snapshot(view, it))]
     count = min(max(result.expired_count, len(named)), 2**31)
     return replace(state, outcomes=[replace(outcome, expired=named, expired_count=count), *earlier])
 
 
-def _uncopied(state: BackupState, host: str, result: PartResult) -> BackupState:
-    """The state after a backup that reached no second host. Its command fails, and a copy job mends it."""
-    reason = printable(result.copy_error) or "all other hosts are down"
+def _record_copy_failure(state: BackupState, host: str, result: PartResult) -> BackupState:
+    """Record that a backup reached no second host. Its command fails, and a copy job retries the transfer."""
+    reason = sanitize_text(result.copy_error) or "all other hosts are down"
     outcome, *earlier = state.outcomes
     error = "; ".join(filter(None, (outcome.error, f"the backup is only on {host}: {reason}")))
     return replace(state, copy_error=reason, outcomes=[replace(outcome, error=error), *earlier])
 
 
-def _with_list(tx: Tx, state: BackupState, listed: list[Snapshot], host: str, *, on_host: bool) -> BackupState:
+def _record_list(tx: Tx, state: BackupState, listed: list[Snapshot], host: str, *, on_host: bool) -> BackupState:
     is_placed = state.plan.repository.startswith("/") and levels.current(tx) >= V0_6
     place = (host if on_host else "") if is_placed else None
-    state = replace(state, snapshots=places.merged(state.snapshots, listed, host, place), listed_at=tx.now)
-    return replace(state, last=_placed(state, state.last))
+    state = replace(state, snapshots=places.merge_lists(state.snapshots, listed, host, place), listed_at=tx.now)
+    return replace(state, last=_add_hostname(state, state.last))
 
 
-def with_offsite_list(view: Reader, copy: OffsiteCopy, result: PartResult) -> OffsiteCopy:
+def record_offsite_list(view: Reader, copy: OffsiteCopy, result: PartResult) -> OffsiteCopy:
     if result.snapshots is None:
         return copy
-    checked = (_checked(view, it) for it in result.snapshots[:MAX_LISTED])
+    checked = (_sanitize_snapshot(view, it) for it in result.snapshots[:MAX_LISTED])
     listed = [replace(it, offsite=True) for it in checked if it is not None]
     foreign_at = ""
     with contextlib.suppress(ValueError, OverflowError, OSError):
@@ -218,32 +225,34 @@ def with_offsite_list(view: Reader, copy: OffsiteCopy, result: PartResult) -> Of
     return replace(copy, snapshots=listed, held=copy.held or bool(listed), foreign_at=foreign_at)
 
 
-def _placed(state: BackupState, snapshot: Snapshot | None) -> Snapshot | None:
-    """The snapshot with the host that the list names."""
+def _add_hostname(state: BackupState, snapshot: Snapshot | None) -> Snapshot | None:
+    """Return the snapshot with the host that the list names."""
     if snapshot is None:
         return None
     return next((replace(snapshot, hostname=it.hostname) for it in state.snapshots if it.id == snapshot.id), snapshot)
 
 
-def _installing(tx: Tx, state: BackupState, job: Job, target: Volume | None) -> BackupState:
+def _follow_installation(tx: Tx, state: BackupState, job: Job, target: Volume | None) -> BackupState:
     if target is not None and target.generation == job.generation and target.state is VolumeState.READY:
         if job.snapshot is not None and not job.to:
-            if state.last is not None and _gives_up(state.last, job.snapshot, job):
+            if state.last is not None and _discards_last_backup(state.last, job.snapshot, job):
                 state = request_state_backup(tx, state)
             state = replace(state, last=replace(job.snapshot, series=state.series, generation=job.generation))
-        return jobs.ended(restores.after_recovery(state, job, tx.now), tx.now)
+        return jobs.end_job(restores.schedule_backup_after_recovery(state, job, tx.now), tx.now)
     if target is not None and (failure := target.failed_arrival) is not None and failure.generation == job.generation:
         back = target.generation > job.generation
-        then = f"volume {target.name} goes back to its former data" if back else "it keeps trying"
-        return jobs.ended(state, tx.now, f"{failure.reason}; {then}")
+        then = f"volume {target.name} goes back to its former data" if back else "the host keeps trying"
+        return jobs.end_job(state, tx.now, f"{failure.reason}; {then}")
     if target is None or target.generation != job.generation:
-        return jobs.ended(state, tx.now, "the volume was removed or replaced meanwhile")
-    gone = _gone(tx, job, tx.now)
-    return jobs.ended(state, tx.now, f"{gone}; it finishes the restore when it returns") if gone else state
+        return jobs.end_job(state, tx.now, "the volume was removed or replaced meanwhile")
+    gone = _describe_lost_host(tx, job, tx.now)
+    return jobs.end_job(state, tx.now, f"{gone}; it finishes the restore when it returns") if gone else state
 
 
-def _gives_up(last: Snapshot, restored: Snapshot, job: Job) -> bool:
-    """A recovery may find a later backup than the state knows. Any other state would choose that one too."""
+def _discards_last_backup(last: Snapshot, restored: Snapshot, job: Job) -> bool:
+    """Return whether the restore discards the data of the last backup.
+
+    A recovery that finds a later backup than the state knows does not: any other state would choose that backup too."""
     return restored.order < last.order if job.recovery else restored.job != last.job
 
 
@@ -256,12 +265,12 @@ def request_state_backup(tx: Tx, state: BackupState) -> BackupState:
     return state
 
 
-def printable(text: str) -> str:
+def sanitize_text(text: str) -> str:
     return "".join(letter if letter.isprintable() else " " for letter in text[:MAX_TEXT])
 
 
-def _checked(view: Reader, snapshot: Snapshot) -> Snapshot | None:
-    """A host's snapshot as it may be stored, or None."""
+def _sanitize_snapshot(view: Reader, snapshot: Snapshot) -> Snapshot | None:
+    """Return a host's snapshot as it may be stored, or None."""
     numbers = all(0 <= number < 2**62 for number in (snapshot.size, snapshot.generation, snapshot.number))
     if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
         return None
@@ -283,29 +292,29 @@ def is_due(state: BackupState, now: str) -> bool:
 
 
 def _is_scheduled(state: BackupState, now: str) -> bool:
-    due = due_after(state, state.scheduled_to)
+    due = find_next_due(state, state.scheduled_to)
     return due is not None and due <= parse_rfc3339(now)
 
 
 def _find_cause(state: BackupState, now: str) -> BackupCause:
     """Return why a backup is due. It counts as scheduled while the schedule lacks one."""
-    owed = due_after(state, min(state.covered_to, state.scheduled_to))
+    owed = find_next_due(state, min(state.covered_to, state.scheduled_to))
     return BackupCause.SCHEDULED if owed is not None and owed <= parse_rfc3339(now) else BackupCause.AUTOMATIC
 
 
-def start_due(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -> None:
+def start_due_backup(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -> None:
     """Start the volume's scheduled or automatic backup. Missed times give one backup. Raises ClusterError."""
     state = jobs.state_of(tx, volume)
     if is_due(state, tx.now):
         for name in jobs.start_backup(tx, volume, use, rng, _find_cause(state, tx.now)).volumes:
-            tx.update(_attempted(jobs.state_of(tx, cluster_state.find_subject(tx, name)), tx.now))
+            tx.update(_record_attempt(jobs.state_of(tx, cluster_state.find_subject(tx, name)), tx.now))
 
 
-def not_started(tx: Tx, volume: Volume, error: str) -> None:
+def record_failed_start(tx: Tx, volume: Volume, error: str) -> None:
     """Record that the scheduled backup could not start."""
     outcome = JobOutcome(job="", action=JobAction.BACKUP, ended_at=tx.now, error=error)
-    tx.update(jobs.failed(_attempted(jobs.state_of(tx, volume), tx.now), outcome))
+    tx.update(jobs.record_failure(_record_attempt(jobs.state_of(tx, volume), tx.now), outcome))
 
 
-def _attempted(state: BackupState, now: str) -> BackupState:
+def _record_attempt(state: BackupState, now: str) -> BackupState:
     return replace(state, scheduled_to=now, retry_at="", failures=0 if _is_scheduled(state, now) else state.failures)

@@ -1,4 +1,4 @@
-"""Which backups the loss of a node leaves. Pure."""
+"""Finds the backups that survive the loss of a node. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from . import jobs, replication
 
 
 def volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snapshot | None:
-    """The newest backup of the volume's present data that can be read without this node and those that are down.
+    """Return the newest backup of the current data that is readable without this node and the nodes that are down.
 
     If its `hostname` is set, only that host can restore it. A folder on an unknown disk counts as lost."""
     state = view.get(BackupState, volume_id)
@@ -21,14 +21,14 @@ def volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snapshot |
         return None
     hosts = {it.description.hostname for it in view.all(Node) if it.id != lost_node_id and not node_is_lost(it)}
 
-    def survives(snapshot: Snapshot) -> bool:
+    def survives_loss(snapshot: Snapshot) -> bool:
         if state.plan.repository == CLUSTER:
             return bool(replication.nodes_with(view, state, snapshot) - {lost_node_id})
         return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
 
-    return jobs.newest(replace(state, snapshots=list(filter(survives, state.snapshots))))
+    return jobs.newest(replace(state, snapshots=list(filter(survives_loss, state.snapshots))))
 
 
-def state_backup(view: Reader, lost_node_id: str) -> Snapshot | None:
-    """The same for the cluster's state. The cluster does not know of the files that backup.yml has fetched."""
+def find_state_backup(view: Reader, lost_node_id: str) -> Snapshot | None:
+    """Return the newest state backup that survives the node's loss. Files that backup.yml has fetched do not count."""
     return volume_backup(view, STATE, lost_node_id)

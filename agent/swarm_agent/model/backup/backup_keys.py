@@ -43,7 +43,7 @@ def _for_s3(blocks: list[tuple[str, str]], lines: list[str]) -> Keys:
         if not variables.get(name):
             raise ValueError(f"it has no line {name}=…")
     if not all(value.isascii() and value.isprintable() for value in variables.values()):
-        raise ValueError("a value has characters that no S3 key has")
+        raise ValueError("a value has characters that are not valid in an S3 key")
     return Keys(variables=variables, certificates="".join(block for _, block in blocks))
 
 

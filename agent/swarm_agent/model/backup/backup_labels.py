@@ -92,7 +92,7 @@ def _pause(text: str) -> int:
 def _every(text: str) -> int:
     duration = 0 if text.strip().lower() == "false" else read_duration(text)  # YAML 1.1 reads a bare off as false
     if 0 < duration < 3600 * SECOND or duration > 366 * 24 * 3600 * SECOND:
-        raise ValueError("the time between proofs must be from 1h to 366d; write e.g. 7d, or off")
+        raise ValueError("the time between proofs (restore tests) must be from 1h to 366d; write e.g. 7d, or off")
     return duration
 
 

@@ -46,7 +46,7 @@ class ProofVerdict(enum.StrEnum):
 
 
 MEANINGS = {
-    ProofVerdict.READ: "the backup was read whole, but not loaded",
+    ProofVerdict.READ: "the backup was read completely, but not loaded",
     ProofVerdict.RESTORED: "the files were restored, but no service has run on them",
     ProofVerdict.STARTED: "the service started on the restored files, but nothing has checked its data",
     ProofVerdict.HEALTHY: "the service passed its health check on the restored files",

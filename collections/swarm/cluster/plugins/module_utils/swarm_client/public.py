@@ -1,4 +1,4 @@
-"""The names that docs/how-to/python.md promises. All other modules of the library are internal."""
+"""The public API, as docs/how-to/python.md describes it. All other modules of the library are internal."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class Cluster:
         `timeout` is in seconds. Raises ClientError."""
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
-        _check_texts(folder=_path_as_text(folder), name=name)
+        _check_texts(folder=_convert_path(folder), name=name)
         _check_options(timeout, prune=prune, dry_run=dry_run, allow_database_change=allow_database_change)
         _check_options(timeout, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
         start = os.path.normpath(os.path.join(working_folder(), folder))
@@ -116,22 +116,22 @@ class Cluster:
         return Result(desired.name, changed, tuple(route["url"] for route in outcome.urls), warnings)
 
 
-def _path_as_text(path: object) -> object:
+def _convert_path(path: object) -> object:
     """Prepare a required path for `_check_texts`."""
     return os.fspath(path) if isinstance(path, os.PathLike) else path or ""
 
 
 def _check_texts(**arguments: object) -> None:
-    """Refuse what an unset variable would give. The default might mean another cluster or stack."""
+    """Reject empty strings and other types. An unset variable must not select the default cluster or stack."""
     for name, value in arguments.items():
         if not isinstance(value, (str, type(None))):
             raise ClientError(f"{name} must be a string, not {type(value).__name__}")
         if value is not None and not value.strip():
-            raise ClientError(f"{name} is empty; check the variable that should give it")
+            raise ClientError(f"{name} is empty; check the variable that sets it")
 
 
 def _check_options(timeout: object, **switches: object) -> None:
-    """Refuse other types. The text "false" would count as true."""
+    """Check the timeout and the types of the switches. The string "false" would count as true."""
     if not isinstance(timeout, int) or timeout <= 0:
         raise ClientError("timeout must be a whole number of seconds above 0")
     for name, value in switches.items():
@@ -148,7 +148,7 @@ def _make_request(start: str, files: Sequence[Path] | None, name: str | None, va
         if not isinstance(files, (list, tuple)):
             raise ClientError("files must be a list of paths")
         for path in files or [""]:
-            _check_texts(files=_path_as_text(path))
+            _check_texts(files=_convert_path(path))
     if not isinstance(variables, Mapping):
         raise ClientError("variables must be a dict")
     if others := [key for key, value in variables.items() if not isinstance(value, str) or "\0" in value]:
@@ -162,8 +162,8 @@ def _find_files(request: Request, start: str, findings: Findings, recall: Recall
     found = completed(request, start, (), findings, recall)
     if not request.sources and os.path.commonpath([start, found.folder]) != start:
         raise ClientError(
-            f"the compose file would be {found.sources[0]}, outside of {start}",
-            remedy="check the folder and COMPOSE_FILE, or give files",
+            f"the compose file {found.sources[0]} is outside of {start}",
+            remedy="check the folder and COMPOSE_FILE, or pass the argument `files`",
         )
     return found
 

@@ -1,1 +1,1 @@
-"""The HTTP client of the agent's API, its errors, and the way to wait for a result."""
+"""The HTTP client of the agent's API, its errors, and polling."""

@@ -14,19 +14,21 @@ _hints_of = functools.cache(typing.get_type_hints)
 
 
 def parse(kind: type[Answer], data: Json) -> Answer:
-    """Fill each field from the key of its name, such as `node_id` from NodeID. A field without a key keeps its default,
-    because the API omits empty values. A field named `json` gets the whole object, for output that passes it on."""
+    """Build a dataclass from a JSON object.
+
+    Each field comes from the key of its name, such as `node_id` from NodeID. A field without a key keeps its default,
+    because the API omits empty values. A field named `json` gets the whole object, for JSON output."""
     values = {key.lower(): value for key, value in data.items() if value is not None} | {"json": data}
     fields = {}
     for name, hint in _hints_of(typing.cast(Any, kind)).items():
         if (key := name.replace("_", "")) in values:
-            fields[name] = _convert(hint, values[key])
+            fields[name] = _convert_value(hint, values[key])
     return kind(**fields)
 
 
-def _convert(hint: Any, value: Any) -> Any:
+def _convert_value(hint: Any, value: Any) -> Any:
     if isinstance(hint, types.UnionType):  # X | None
         hint = typing.get_args(hint)[0]
     if typing.get_origin(hint) is tuple:
-        return tuple(_convert(typing.get_args(hint)[0], item) for item in value)
+        return tuple(_convert_value(typing.get_args(hint)[0], item) for item in value)
     return parse(hint, value) if isinstance(hint, type) and dataclasses.is_dataclass(hint) else value

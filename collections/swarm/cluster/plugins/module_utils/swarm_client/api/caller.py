@@ -12,21 +12,21 @@ LEVEL = 5  # the first with access keys
 
 
 class OtherStack(ClientError):
-    """The key's grant lacks the stack."""
+    """The access key has no permission for the stack."""
 
 
 def has_lost_access(error: ClientError) -> bool:
-    """Whether the key was removed, has expired or has lost the stack. Another try would not help."""
+    """Return whether the key was removed, has expired or has lost access to the stack. A retry would not help."""
     return isinstance(error, OtherStack) or error.status == 401
 
 
 def key_of(client: Client) -> dict[str, Any]:
-    """The key's Name, Role, Stacks and Allow. It is empty for an administrator. Raises ClientError."""
+    """Return the access key's Name, Role, Stacks and Allow, or {} for an administrator. Raises ClientError."""
     return dict(client.find(PATH) or {})  # an older agent has no keys
 
 
 def list_warnings(client: Client) -> list[str]:
-    """Return the warning that the key expires soon, if it does. A failure is left to the caller's own requests."""
+    """Return a warning if the access key expires soon. Errors are ignored; the caller's own requests report them."""
     try:
         key = client.call("GET", PATH)
     except ClientError:
@@ -37,13 +37,13 @@ def list_warnings(client: Client) -> list[str]:
 
 
 def require_administrator(client: Client, what: str, remedy: str = "") -> None:
-    """Raises ClientError."""
+    """Raise ClientError if the client uses an access key."""
     if key := key_of(client):
         cause = f"{what} is for administrators only; the access key {key['Name']} has the role {key['Role']}"
         raise ClientError(cause, remedy=remedy)
 
 
 def require_stack(client: Client, stack: str) -> None:
-    """To a key, another stack looks as if it did not exist. Raises ClientError."""
+    """Raise ClientError if the access key has no permission for the stack, which would otherwise seem not to exist."""
     if (key := key_of(client)) and stack not in key["Stacks"]:
         raise OtherStack(f"the access key {key['Name']} is for stack {', '.join(key['Stacks'])}, not for {stack}")

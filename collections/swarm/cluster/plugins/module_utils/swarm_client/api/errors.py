@@ -1,4 +1,4 @@
-"""The library's errors. Callers decide on an error's class, `status` or `kind`, and never on its words."""
+"""The library's errors. Callers check an error's class, `status` or `kind`, and never its message."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Kind:
     UNKNOWN_ROUTE = "unknown-route"  # the agent is of an earlier release
 
 
-# Responses that must equal Swarm's, and those of earlier releases, have no kind. Only this table knows their words.
+# Responses that must equal Swarm's, and those of earlier releases, have no kind. Only this table matches their text.
 _KINDS_BY_WORDS = (
     (Kind.CONFLICT, (409, 500), "update out of sequence"),
     (Kind.ELECTION, (500, 503), "Manager is being prepared or has trouble connecting|The swarm does not have a leader"),
@@ -57,7 +57,7 @@ class ClientError(Exception):
 
     @property
     def text(self) -> str:
-        """The message for a person. The request would only distract from a refusal."""
+        """Return the message for a user. It omits the request if the server has rejected it."""
         return self.reason if self.status else str(self)
 
 
@@ -79,7 +79,7 @@ class ApiError(ClientError):
     """The server refused a request. The `cause` lacks the prefix that Docker's clients expect."""
 
     def __init__(self, call: str, status: int, cause: str, kind: str = "", remedy: str = "") -> None:
-        cause = without_code(cause)
+        cause = strip_grpc_code(cause)
         super().__init__(cause, call, remedy, kind or _infer_kind(status, cause))
         self.status = status
         self.conflict = self.kind == Kind.CONFLICT
@@ -108,6 +108,6 @@ def parse_refusal(call: str, status: int, data: bytes) -> ApiError:
     return ApiError(call, status, str(cause), body.get("kind", ""), body.get("remedy", ""))
 
 
-def without_code(message: str) -> str:
-    """Remove the gRPC code from the start of a message of the API. It tells people nothing."""
+def strip_grpc_code(message: str) -> str:
+    """Remove the gRPC code from the start of an API message, because users do not need it."""
     return re.sub(r"^rpc error: code = \w+ desc = ", "", message)

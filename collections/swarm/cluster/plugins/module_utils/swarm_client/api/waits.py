@@ -1,4 +1,4 @@
-"""Gives the user a line about a wait that takes long."""
+"""Shows a progress line when a wait takes long."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from collections.abc import Callable, Iterator
 Tell = Callable[[str], None]
 """Shows one line."""
 PATIENCE = 2.0
-"""Seconds after which a wait gets its line."""
+"""Seconds after which a wait shows its progress line."""
 
 
 def tell_nobody(_text: str) -> None:
-    """Drop the line, as a module must."""
+    """Discard a progress line. An Ansible module must print nothing."""
 
 
 @contextlib.contextmanager
 def explain_wait(tell: Tell, text: str) -> Iterator[None]:
-    """Tell `text` if the block takes long. The block must print nothing, because another thread tells."""
+    """Show `text` if the block takes long. The block must print nothing, because another thread prints the text."""
     timer = threading.Timer(PATIENCE, tell, [text])
     timer.start()
     try:

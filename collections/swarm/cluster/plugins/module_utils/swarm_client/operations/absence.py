@@ -1,4 +1,4 @@
-"""Takes a node out of service for a reboot, and back. The leader moves the tasks; this file asks, orders and waits.
+"""Takes a node out of service for a reboot, and back. The leader moves the tasks; the client checks and waits.
 
 The node's label is the only record of a reboot that has begun, so any machine can finish an interrupted one.
 """
@@ -28,12 +28,12 @@ POLL = 0.5  # seconds
 
 
 def has_begun(node: Json) -> bool:
-    """Whether a reboot of the node has not ended. `node`: its summary."""
+    """Return whether a reboot of the node is in progress. `node` is its summary."""
     return LABEL in node["labels"]
 
 
 def reboot_text(node: Json) -> str:
-    """A node's cell in a table. An old agent or a host that is down cannot tell."""
+    """Return a node's reboot state for a table. It is "-" for an old agent or a host that is down."""
     if has_begun(node):
         return "begun"
     if node["feature_level"] < LEVEL or node["state"] != "ready":
@@ -43,18 +43,20 @@ def reboot_text(node: Json) -> str:
 
 
 def refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
-    """Why the host must not reboot; "" if the user has accepted all its costs."""
+    """Return why the host must not reboot; "" if the user has accepted all its costs."""
     costs = [one for one in findings if one["Severity"] == "bad" and one["Kind"] not in accepted]
     if not costs:
         return ""
     lines = [f"- {one['Text']}" + (f". To avoid that, {one['Remedy']}" if one["Remedy"] else "") for one in costs]
     kinds = [kind for kind in COSTS if kind in {*accepted, *(one["Kind"] for one in costs)}]
     advice = f"To accept that, add {Action.ACCEPT_COSTS(*kinds)}"
-    return "\n".join([f"A reboot of {host} would cost more than you have accepted:", *lines, advice])
+    return "\n".join([f"A reboot of {host} has effects that you have not accepted:", *lines, advice])
 
 
 def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
-    """A finding for each service with anonymous volumes on the node. Its next task gets empty ones, on any host."""
+    """Yield a finding for each service with anonymous volumes on the node.
+
+    Its next task gets empty ones on any host."""
     tasks = client.get("/tasks", filters={"node": {node_id: True}})
     running = {task.get("ServiceID"): task for task in tasks if task["Status"]["State"] == "running"}
     for service in client.get("/services") if running else ():
@@ -66,30 +68,32 @@ def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
         except ClientError as error:
             if error.status == 404:  # the task has just ended
                 continue
-            text = f"the data in anonymous volumes is lost, and the host cannot tell whether it has any: {error}"
+            text = f"any data in anonymous volumes will be lost, and the host cannot list these volumes: {error}"
             yield {"Kind": "data", "Severity": "warning", "Text": text, "Remedy": ""}
             return
         if folders:
-            text = f"{service['Spec']['Name']} loses what it has in {', '.join(folders)}, which is in no named volume"
-            remedy = "copy the data to a named volume. If it need not last, label the service swarm.volumes.scratch=all"
+            text = f"{service['Spec']['Name']} loses its data in {', '.join(folders)}, which is not in a named volume"
+            remedy = (
+                "copy the data to a named volume. If the data is temporary, label the service swarm.volumes.scratch=all"
+            )
             yield {"Kind": "data", "Severity": "bad", "Text": text, "Remedy": remedy}
 
 
-def _outranks(node: Json) -> bool:
-    """Whether the node would take the floating address from a router that leaves. A drained one is no better."""
+def _can_take_address(node: Json) -> bool:
+    """Return whether the node would take over the floating address of a leaving router. A drained node would not."""
     is_fit = node["state"] == "ready" and node["availability"] != "drain" and LEAVING not in node["labels"]
     return is_fit and ROUTER_LABEL in node["labels"]
 
 
 class Absence:
-    """One node, as a manager sees it. All methods raise ClientError."""
+    """The planned reboot of one node, controlled through a manager. All methods raise ClientError."""
 
     def __init__(self, client: Client, name: str, ignored: Collection[str], timeout: int) -> None:
         self._client, self._ignored, self._timeout = client, ignored, timeout
         self._id, self.host = name, name
 
     def find(self) -> Json:
-        """The node's summary."""
+        """Return the node's summary."""
         found = find_node(self._client.get("/nodes"), self._id)
         if found is None:
             raise ClientError(f"the cluster has no node {self._id}; add its host with {Action.ADD_HOST()}")
@@ -98,7 +102,7 @@ class Absence:
         return node
 
     def ask(self, *, with_names: bool = True) -> Json:
-        """What the absence would cost, and how far it has come."""
+        """Return the effects and the progress of the node's absence."""
         try:
             return dict(self._client.get(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names)))
         except ApiError as error:
@@ -107,7 +111,7 @@ class Absence:
             raise too_old_error() from None
 
     def check(self, accepted: Collection[str]) -> Json:
-        """Check that the node may reboot now. Returns the answer of `ask`."""
+        """Check that the node may reboot now, and return the status of its absence."""
         node = self.find()
         for other in map(node_summary, self._client.get("/nodes")):
             if has_begun(other) and other["id"] != self._id:
@@ -118,12 +122,15 @@ class Absence:
                 raise ClientError(
                     f"{self.host} is paused, so its tasks would not start again after a reboot; activate or drain it"
                 )
-            self._wait(
-                self._unhealthy, f"the cluster cannot spare {self.host}", _advise_ignoring(), min(SETTLE, self._timeout)
+            self._wait_until_clear(
+                self._list_cluster_problems,
+                f"the cluster is not healthy enough to reboot {self.host}",
+                _advise_ignoring(),
+                min(SETTLE, self._timeout),
             )
-        return self._afford(accepted)
+        return self._check_costs(accepted)
 
-    def _afford(self, accepted: Collection[str]) -> Json:
+    def _check_costs(self, accepted: Collection[str]) -> Json:
         answer = self.ask()
         answer["Findings"] += lost_folders(self._client, self._id)
         if text := refusal(self.host, answer["Findings"], accepted):
@@ -131,33 +138,37 @@ class Absence:
         return answer
 
     def begin(self, boot: str) -> None:
-        """Pause the node, unless it is drained, and let its router's health address fail."""
+        """Pause the node, unless it is drained, and make its router's health endpoint fail."""
 
-        def change(spec: Json) -> Json:
+        def change_spec(spec: Json) -> Json:
             labels = {LEAVING: LEAVING_VALUE, **(spec.get("Labels") or {}), LABEL: boot}
             return dict(spec, Labels=labels, Availability="drain" if spec["Availability"] == "drain" else "pause")
 
-        self._update(change)
+        self._update_node(change_spec)
 
     def wait_until_empty(self, accepted: Collection[str], notice: int) -> Json:
-        """Wait until nothing depends on the node, and for `notice` seconds. Then `ask` and check the costs again."""
+        """Wait until nothing depends on the node, and for `notice` seconds. Then check and return the costs again."""
         noticed = time.monotonic() + notice
-        self._wait(self._occupied, f"{self.host} is not empty", "Fix that, or allow more time.", self._timeout)
+        self._wait_until_clear(
+            self._list_remaining_work, f"{self.host} is still in use", "Fix that, or raise the timeout.", self._timeout
+        )
         time.sleep(max(0.0, noticed - time.monotonic()))
         if not has_begun(self.find()):
             raise ClientError(f"someone has changed the availability of {self.host}, which cancels its reboot")
-        return self._afford(accepted)
+        return self._check_costs(accepted)
 
     def wait_until_present(self) -> None:
         advice = f"See `journalctl -b -u swarm-agent -u docker -u swarm-router` on {self.host}."
         advice += f" The host gets no tasks until you run {Action.SAME_RUN()} again."
         subject = f"{self.host} has not returned to the cluster"
-        self._wait(lambda: self._missing() or self._cut_off(), subject, advice, self._timeout)
+        self._wait_until_clear(
+            lambda: self._list_node_problems() or self._list_path_problems(), subject, advice, self._timeout
+        )
 
     def end(self) -> None:
         """Undo `begin`."""
 
-        def change(spec: Json) -> Json:
+        def change_spec(spec: Json) -> Json:
             labels = dict(spec.get("Labels") or {})
             if labels.pop(LABEL, None) is None:
                 return spec
@@ -165,16 +176,21 @@ class Absence:
                 del labels[LEAVING]
             return dict(spec, Labels=labels, Availability="drain" if spec["Availability"] == "drain" else "active")
 
-        self._update(change)
+        self._update_node(change_spec)
 
     def wait_for_services(self) -> None:
-        subject = f"{self.host} is up, but the services are not back"
-        self._wait(lambda: self._unhealthy() or self._cut_off(), subject, _advise_ignoring(), self._timeout)
+        subject = f"{self.host} is up, but the services have not recovered"
+        self._wait_until_clear(
+            lambda: self._list_cluster_problems() or self._list_path_problems(),
+            subject,
+            _advise_ignoring(),
+            self._timeout,
+        )
 
-    def _update(self, change: Callable[[Json], Json]) -> None:
-        """Repeats the write after a conflict, and while a leader hands over."""
+    def _update_node(self, change: Callable[[Json], Json]) -> None:
+        """Change the node's spec. Retry after a conflict and during a leader election."""
 
-        def write() -> tuple[bool, str]:
+        def write_spec() -> tuple[bool, str]:
             try:
                 node = self._client.get(f"/nodes/{self._id}")
                 self._client.post(f"/nodes/{self._id}/update", change(node["Spec"]), version=node["Version"]["Index"])
@@ -185,14 +201,14 @@ class Absence:
             return True, ""
 
         try:
-            until(write, SETTLE, POLL)
+            until(write_spec, SETTLE, POLL)
         except TimedOut as error:
             raise ClientError(f"cannot change the node {self.host}: {error.last}") from None
 
-    def _wait(self, look: Callable[[], list[str]], subject: str, advice: str, timeout: int) -> None:
+    def _wait_until_clear(self, look: Callable[[], list[str]], subject: str, advice: str, timeout: int) -> None:
         """Wait until `look` finds nothing. A failed request counts as a finding, because the leader may change."""
 
-        def ask() -> tuple[bool, list[str]]:
+        def check_findings() -> tuple[bool, list[str]]:
             try:
                 found = look()
             except ClientError as error:
@@ -200,11 +216,11 @@ class Absence:
             return not found, found
 
         try:
-            until(ask, timeout, POLL)
+            until(check_findings, timeout, POLL)
         except TimedOut as error:
             raise ClientError(f"{subject} after {timeout} s: {'; '.join(error.last)}. {advice}") from None
 
-    def _occupied(self) -> list[str]:
+    def _list_remaining_work(self) -> list[str]:
         if not has_begun(self.find()):
             return []
         answer = self.ask(with_names=False)
@@ -214,37 +230,43 @@ class Absence:
         if any(task.get("ServiceID") and task["Status"]["State"] == "running" for task in tasks):
             found += [*answer["Remaining"].values()] or ["tasks still run there"]
         nodes = [node_summary(node) for node in self._client.get("/nodes")]
-        if answer["Floating"] and any(map(_outranks, nodes)):
+        if answer["Floating"] and any(map(_can_take_address, nodes)):
             found.append(f"it still holds {answer['Floating']}; see `journalctl -u swarm-address` on the routers")
         if any(ROUTER_LABEL in node["labels"] for node in nodes if node["id"] == self._id):
-            found += self._floating_problems()
+            found += self._list_floating_problems()
         leads = any(node["leader"] for node in nodes if node["id"] == self._id)
         if leads and sum(node["reachability"] == "reachable" for node in nodes) > 1:
             found.append("it is still the leader; see `journalctl -u swarm-agent` there")
         return found
 
-    def _missing(self) -> list[str]:
+    def _list_node_problems(self) -> list[str]:
         node, nodes = self.find(), self._client.get("/nodes")
         found: list[str] = problems(nodes, [], [self._id], managers=False)
         if node["role"] == "manager" and node["reachability"] != "reachable":
             found.append(f"manager {self.host} is {node['reachability']}")
         own = [router for router in routers_of(self._client, nodes) if router["id"] == self._id]
         found += filter(None, map(router_problem, own))
-        return found + (self._floating_problems() if own else [])
+        return found + (self._list_floating_problems() if own else [])
 
-    def _cut_off(self) -> list[str]:
-        """A firewall's rule or WireGuard may not outlive a reboot. Not asked before it: it may be the cure."""
+    def _list_path_problems(self) -> list[str]:
+        """Return the node's broken network paths. A firewall rule or WireGuard may not survive a reboot.
+
+        They are not checked before the reboot, because the reboot may fix them."""
         return list(self.ask(with_names=False)["OwnPaths"])
 
-    def _floating_problems(self) -> list[str]:
+    def _list_floating_problems(self) -> list[str]:
         return [one["Problem"] for one in route_list(self._client).get("Floating") or () if one["Problem"]]
 
-    def _unhealthy(self) -> list[str]:
+    def _list_cluster_problems(self) -> list[str]:
         nodes, services = self._client.get("/nodes"), self._client.get("/services", status=True)
         ignored = {*self._ignored, *short_by_drains(nodes, services, managed_volumes(self._client))}
         answer = self.ask(with_names=False)
         unsettled = answer["Unsettled"]
-        found = [*self._missing(), *answer["OtherPaths"], *problems(nodes, services, [], ignored, managers=False)]
+        found = [
+            *self._list_node_problems(),
+            *answer["OtherPaths"],
+            *problems(nodes, services, [], ignored, managers=False),
+        ]
         return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))
 
 
@@ -254,4 +276,4 @@ def too_old_error() -> ClientError:
 
 
 def _advise_ignoring() -> str:
-    return f"{verb('status')} shows the cause. To go on without a service, add {Action.IGNORE_SERVICE('NAME')}"
+    return f"{verb('status')} shows the cause. To ignore a service, add {Action.IGNORE_SERVICE('NAME')}"

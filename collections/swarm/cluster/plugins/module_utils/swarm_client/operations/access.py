@@ -57,7 +57,7 @@ def put_key(
     replaces: bool,
     dry_run: bool = False,
 ) -> KeyChange:
-    """Add a key. With `replaces`, it may take the place of another key or grant of this name."""
+    """Add an access key. With `replaces`, it may replace the key or the grant of the same name."""
     grant = {"Role": role, "Stacks": stacks, "Allow": allow}
     body = {"Name": name, "PublicKey": public_key, "Grant": grant, "ExpiresAt": expires_at}
     return parse(KeyChange, client.call("POST", KEYS, {"replace": replaces, "dry-run": dry_run}, body))
@@ -66,7 +66,7 @@ def put_key(
 def extend_key(
     client: Client, name: str, *, allow: Sequence[str], expires_at: str | None, dry_run: bool = False
 ) -> KeyChange:
-    """Add privileges to a key, and keep all that it has. `expires_at` is "" for never, and None for no change."""
+    """Add privileges to those of a key. `expires_at` is "" for never, and None for no change."""
     key = next((it for it in client.get(KEYS) if it["Name"].lower() == name.lower()), None)
     if key is None:
         raise ClientError(f"there is no access key {name}", remedy=f"see {verb('access ls')}")

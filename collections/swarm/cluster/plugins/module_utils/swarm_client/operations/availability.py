@@ -17,7 +17,7 @@ RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
 
 def restarting_volumes(client: Client, node: Json, wanted: str) -> list[str]:
-    """The names of the volumes whose tasks start if the node becomes `active` or is set to `drain`."""
+    """Return the names of the volumes whose tasks start if the node becomes `active` or is set to `drain`."""
     if wanted == (node["Spec"].get("Availability") or "active") == "active":
         return []
     return [volume["Name"] for volume in volumes.owned_by(client, node["ID"])]
@@ -28,7 +28,7 @@ def check_drain(client: Client, node: Json, drop_writes: bool, warnings: list[st
     moving = [volume for volume in volumes.owned_by(client, node["ID"]) if volume["Services"]]
     warnings += [volume["MoveWarning"] for volume in moving if volume.get("MoveWarning")]
     warnings += list_pinned_guests(moving, client.get("/services")) if moving else []
-    warnings += volumes.left_behind(client, node["ID"])
+    warnings += volumes.list_drain_warnings(client, node["ID"])
     if node["Spec"].get("Availability") == "drain" or node["Status"]["State"] != "ready":
         return
     losses = losses_on(client, node["ID"])
@@ -42,7 +42,7 @@ def list_pinned_guests(moving: list[Json], services: list[Json]) -> list[str]:
     """Return a warning for each service that has a fixed host, while other users of its volume can move."""
     hosts = {service["Spec"]["Name"]: former_host(service["Spec"]) for service in services}
     return [
-        f"{name} is fixed to {hosts[name]}, so it cannot follow volume {volume['Name']}. Deploy its stack again "
+        f"{name} is pinned to {hosts[name]}, so it cannot follow volume {volume['Name']}. Deploy its stack again "
         f"after the move, or remove its constraint."
         for volume in moving
         if not all(map(hosts.get, volume["Services"]))
@@ -55,20 +55,20 @@ def await_drain(access: Access, node: Json, name: str) -> list[str]:
     Raises ClientError."""
     client = access.client
 
-    def ask() -> tuple[bool, list[str]]:
+    def check_drained() -> tuple[bool, list[str]]:
         tasks = client.get("/tasks", filters={"node": {node["ID"]: True}})
         services = {item["ID"]: item["Spec"]["Name"] for item in client.get("/services")}
-        left, owned = _left_running(tasks, services), volumes.owned_by(client, node["ID"])
+        left, owned = _list_running_tasks(tasks, services), volumes.owned_by(client, node["ID"])
         return not left and not any(map(volumes.is_leaving, owned)), [*left, *map(volumes.volume_status, owned)]
 
     if (node.get("Status") or {}).get("State") != "down":
-        access.wait_until(ask, f"{name} is not drained")
+        access.wait_until(check_drained, f"{name} is not drained")
     return [
-        f"data stay on {it['Hostname']}: {volumes.volume_status(it)}" for it in volumes.owned_by(client, node["ID"])
+        f"data stays on {it['Hostname']}: {volumes.volume_status(it)}" for it in volumes.owned_by(client, node["ID"])
     ]
 
 
-def _left_running(tasks: list[Json], services: dict[Any, str]) -> list[str]:
+def _list_running_tasks(tasks: list[Json], services: dict[Any, str]) -> list[str]:
     left = [task for task in tasks if task["Status"]["State"] in RUNNING]
     return [
         f"{services.get(task.get('ServiceID'), task.get('ServiceID') or 'container')}.{task.get('Slot', task['ID'])} "

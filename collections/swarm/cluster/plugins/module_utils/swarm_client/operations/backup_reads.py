@@ -32,7 +32,7 @@ class Reading:
         self.result: Json = {}
 
     def receive_data(self) -> Iterator[bytes]:
-        """Yield the data, tell the steps, and set `result`."""
+        """Yield the data, report the progress, and set `result`."""
         with contextlib.closing(self):
             for kind, data in self._stream.frames(tty=False):
                 if kind == FrameKind.DATA:
@@ -59,13 +59,13 @@ def require_level(client: Client) -> None:
     """Refuse a cluster whose hosts cannot read from a backup."""
     if (level := level_of(client)) < LEVEL:
         raise ClientError(
-            f"this needs feature level {LEVEL}, but the cluster has level {level}",
+            f"reading from a backup needs feature level {LEVEL}, but the cluster has level {level}",
             remedy="upgrade all hosts, or restore the whole backup into a new volume",
         )
 
 
 def read_path(path: str) -> str:
-    """Return a path in a volume in its clean form."""
+    """Validate and normalize a path in a volume."""
     try:
         return clean_path(path)
     except ValueError as error:
@@ -79,19 +79,19 @@ def find_backup(jobs: Jobs, name: str, term: str) -> Backup:
     return backup_lists.refresh_list(jobs, name).choose(term, jobs.tell)
 
 
-def _begin(jobs: Jobs, name: str, action: str, backup: Backup, request: Json) -> Reading:
+def _start_reading(jobs: Jobs, name: str, action: str, backup: Backup, request: Json) -> Reading:
     return Reading(jobs.client.path, path_of(name, f"backups/{action}"), {"Snapshot": backup.id, **request}, jobs.tell)
 
 
 def list_files(jobs: Jobs, name: str, backup: Backup, path: str, *, recursive: bool) -> Iterator[Json]:
     """Yield the entries of a folder in a backup, or that of one file."""
-    for batch in _begin(jobs, name, "files", backup, {"Path": path, "Recursive": recursive}).receive_data():
+    for batch in _start_reading(jobs, name, "files", backup, {"Path": path, "Recursive": recursive}).receive_data():
         yield from json.loads(batch)
 
 
 def download_archive(jobs: Jobs, name: str, backup: Backup, path: str) -> Iterator[bytes]:
     """Yield a tar archive whose top entry is the path's last part."""
-    return _begin(jobs, name, "archive", backup, {"Path": path}).receive_data()
+    return _start_reading(jobs, name, "archive", backup, {"Path": path}).receive_data()
 
 
 # --- into the live volume --------------------------------------------------------------------------------------------
@@ -99,7 +99,7 @@ def download_archive(jobs: Jobs, name: str, backup: Backup, path: str) -> Iterat
 
 @dataclass(frozen=True)
 class Placement:
-    """What has become of the files; see `PlacedFiles` in the agent. `undo` has the files that were replaced."""
+    """The result of a fetch; see `PlacedFiles` in the agent. `undo` is the backup that has the replaced files."""
 
     added: int = 0
     equal: int = 0
@@ -117,17 +117,20 @@ class Placement:
         problems = []
         if self.differing:
             count = counted(self.differing, "file differs from the backup and was", "files differ and were")
-            problems.append(f"{count} kept ({self._name('differing')}); to replace such files, {how_to_replace}")
+            problems.append(
+                f"{count} kept ({self._format_examples('differing')}); to replace such files, {how_to_replace}"
+            )
         if self.blocked:
             count = counted(self.blocked, "path is", "paths are")
             problems.append(
-                f"{count} a folder only in the backup or only in the volume ({self._name('blocked')}); "
+                f"{count} a folder in the backup but a file in the volume, "
+                f"or the reverse ({self._format_examples('blocked')}); "
                 "rename such paths in the volume, and fetch again"
             )
         if problems:
             raise ClientError("; ".join(problems))
 
-    def _name(self, fate: str) -> str:
+    def _format_examples(self, fate: str) -> str:
         paths = self.examples[fate]
         return ", ".join(map(repr, paths)) + (", …" if getattr(self, fate) > len(paths) else "")
 
@@ -138,22 +141,22 @@ def fetch_in_place(
     """Add a path's missing files to the live volume. With `overwrite`, also replace those that differ, after a new
     backup has saved them."""
 
-    def place(*, replacing: bool) -> Placement:
+    def place_files(*, replacing: bool) -> Placement:
         request = {"Path": path, "Replace": replacing, "DryRun": dry_run}
-        return parse(Placement, _begin(jobs, name, "fetch", backup, request).await_result())
+        return parse(Placement, _start_reading(jobs, name, "fetch", backup, request).await_result())
 
-    first = place(replacing=overwrite and dry_run)
+    first = place_files(replacing=overwrite and dry_run)
     if not (overwrite and first.differing):
         return first
     jobs.tell(f"{name}: making a backup before replacing {counted(first.differing, 'file')}")
     saved = jobs.await_outcome(name, jobs.start(name, "backups", {"Hold": backup.json["Job"]}).job)
     if saved.snapshot is None or saved.snapshot.dump:
         reason = saved.error or "the volume's backups are dumps now"
-        raise ClientError(f"{first}, because no backup could save the present files: {reason}")
-    jobs.tell(f"{name}: the present files are in backup {saved.snapshot.short_id}")
+        raise ClientError(f"{first}, because the backup of the current files failed: {reason}")
+    jobs.tell(f"{name}: the current files are in backup {saved.snapshot.short_id}")
     if saved.error:
         jobs.tell(f"Warning: {saved.error}")
-    second = place(replacing=True)
+    second = place_files(replacing=True)
     return replace(second, added=first.added + second.added, equal=first.equal, undo=saved.snapshot)
 
 
@@ -162,7 +165,7 @@ def fetch_in_place(
 
 @dataclass(frozen=True)
 class CopyPlan:
-    """`generation` ties the user's consent to the target's present data. `services` use the target."""
+    """A planned copy. `generation` ties the user's consent to the target's current data. `services` use the target."""
 
     source: str
     target: str
@@ -178,10 +181,10 @@ def plan_copy(jobs: Jobs, source: str, target: str, term: str) -> CopyPlan:
     if not (term and backup.id.startswith(term)):
         backup = _skip_incomplete_sets(jobs, source, backup)
     volume = jobs.client.get(path_of(target))
-    _begin(jobs, source, "copy", backup, {"Into": target, "DryRun": True}).await_result()
+    _start_reading(jobs, source, "copy", backup, {"Into": target, "DryRun": True}).await_result()
     warnings = [
-        f"a database keeps its passwords in its data, so one in {target} will need the passwords of {source}; "
-        "its variables do not change them",
+        f"a database keeps its passwords in its data, so a database in {target} will need the passwords of {source}; "
+        "environment variables do not change these passwords",
         f"everybody who can read {target} or its later backups can read this data",
     ]
     services = set(volume["Services"])
@@ -195,7 +198,7 @@ def plan_copy(jobs: Jobs, source: str, target: str, term: str) -> CopyPlan:
 
 
 def _skip_incomplete_sets(jobs: Jobs, name: str, wanted: Backup) -> Backup:
-    """Return the newest backup up to `wanted` that the volumes which are saved with this one have too, if any.
+    """Return the newest backup up to `wanted` that belongs to a complete set, or else `wanted`.
 
     So the copies of several volumes are of one instant, also after a backup has failed for one of them."""
     found = jobs.client.get(path_of(name, "backups"))
@@ -205,12 +208,16 @@ def _skip_incomplete_sets(jobs: Jobs, name: str, wanted: Backup) -> Backup:
     earlier = [it for it in same_series if (it.number, it.time) < (wanted.number, wanted.time)]
     if wanted.json["Job"] in complete or not earlier:
         return wanted
-    jobs.tell(f"Warning: {wanted} is skipped, because a volume that is saved with {name} has no backup of that time")
+    jobs.tell(
+        f"Warning: {wanted} is skipped, because a volume that is backed up with {name} has no backup of that time"
+    )
     return max(earlier, key=lambda it: (it.number, it.time))
 
 
 def copy_backup(jobs: Jobs, plan: CopyPlan) -> volume_changes.Volume:
     """Replace the target's data, and wait until its host has installed the copy."""
     request = {"Into": plan.target, "ReplaceGeneration": plan.generation}
-    adopted = parse(volume_changes.Volume, _begin(jobs, plan.source, "copy", plan.backup, request).await_result())
+    adopted = parse(
+        volume_changes.Volume, _start_reading(jobs, plan.source, "copy", plan.backup, request).await_result()
+    )
     return volume_changes.await_arrival(jobs.client, adopted, jobs.timeout)

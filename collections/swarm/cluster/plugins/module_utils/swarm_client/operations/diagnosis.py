@@ -22,20 +22,20 @@ class ProblemList:
 
 
 def read_problems(client: Client) -> ProblemList:
-    """Only a manager knows them all. Raises NoAnswer."""
+    """Return the cluster's problems. Only a manager knows all of them. Raises NoAnswer."""
     overlaps = []
     try:
-        overlaps = [_of_overlap(overlap) for overlap in client.find("/swarm-agent/v1/overlaps") or ()]
+        overlaps = [_describe_overlap(overlap) for overlap in client.find("/swarm-agent/v1/overlaps") or ()]
         summary = client.get("/swarm-agent/v1/ui/summary")
     except ApiError as error:
-        why = "this agent is too old to list them" if error.status == 404 else error.text
+        why = "this agent is too old to list problems" if error.status == 404 else error.text
         return ProblemList(overlaps, unknown=why)
     problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not is_error(problem))
     return ProblemList(problems, level=summary.get("level", 0))
 
 
-def _of_overlap(overlap: Json) -> dict[str, str]:
-    """A network that collides with a host's own addresses or routes."""
+def _describe_overlap(overlap: Json) -> dict[str, str]:
+    """Return the problem entry for a network that overlaps a host's own addresses or routes."""
     text, reason, severity = overlap["Problem"], overlap["Remedy"], "bad" if overlap["Vital"] else "warning"
     return {"kind": "overlap", "id": "", "name": "", "text": text, "reason": reason, "severity": severity}
 
@@ -45,7 +45,7 @@ def is_error(problem: dict[str, str]) -> bool:
 
 
 def predict_loss(client: Client, nodes: Sequence[str], *, of_all: bool = False) -> Json:
-    """Return the manager's report for the loss of these nodes at once, or of all. Without either, it has each node."""
+    """Return the effects of losing these nodes at once, or all nodes. By default, report on each node separately."""
     try:
         if of_all or len(nodes) > 1:
             query = {"all": "1"} if of_all else {"nodes": ",".join(nodes)}

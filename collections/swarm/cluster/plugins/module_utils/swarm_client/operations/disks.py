@@ -34,7 +34,7 @@ def release_reserve(client: Client, node: str, *, dry_run: bool = False) -> int:
 def plan_prune(
     client: Client, node: str | None, volume: str | None, ids: Sequence[str] | None, *, last_copy: bool
 ) -> PrunePlan:
-    """Choose the copies of a host, of a volume, or with these ids. None stands for all."""
+    """Choose the set-aside copies of a host, of a volume, or with these ids. None selects all."""
     if volume == "" or (ids is not None and not (ids and all(ids))):
         raise ClientError("the volume's name or a copy's id is empty")
     is_named = volume is not None or ids is not None

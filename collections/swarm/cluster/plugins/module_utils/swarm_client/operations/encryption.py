@@ -1,4 +1,4 @@
-"""Decides whether a cluster encrypts all traffic between its hosts, and waits until the hosts follow the setting."""
+"""Decides whether a cluster encrypts all traffic between its hosts, and waits until the hosts apply the setting."""
 
 from __future__ import annotations
 
@@ -15,20 +15,19 @@ PROGRESS = 10.0  # seconds between the lines of a wait
 
 
 def public(addresses: Iterable[str]) -> list[str]:
-    """Those that are addresses of the internet. A name of an interface is none."""
+    """Return the public IP addresses among these. Interface names are skipped."""
     return [address for address in addresses if is_public(address)]
 
 
 def of_new_cluster(chosen: bool | None, addresses: Iterable[str]) -> bool | None:
-    """The setting of a new cluster whose hosts have these data path addresses. None leaves it to the agent."""
+    """Return the setting for a new cluster with these data path addresses. None selects the agent's default."""
     return True if chosen is None and public(addresses) else chosen
 
 
 def exposure(report: Json, addresses: Iterable[str]) -> str:
-    """The warning for a cluster that is to have hosts at these addresses, or "".
+    """Return a warning if hosts at these addresses would use the internet unencrypted, or "".
 
-    Whoever has turned encryption off is warned only about new hosts.
-    """
+    If the user has turned encryption off, the warning covers only new hosts."""
     members = {node["Address"] for node in report["Nodes"]}
     hosts = members | set(addresses)
     exposed = public(sorted(hosts - members if report["Setting"] else hosts))
@@ -42,7 +41,7 @@ def exposure(report: Json, addresses: Iterable[str]) -> str:
 
 
 def find_obstacles(report: Json, setting: str) -> str:
-    """Return why some host does not follow the setting, or "" if all do."""
+    """Return why a host has not applied the setting, or "" if all hosts have."""
     if found := "; ".join(filter(None, [report["Blocked"], *report["Problems"]])):
         return found
     is_done = report["Settled"] and (report["Setting"] or "off") == setting
@@ -50,7 +49,7 @@ def find_obstacles(report: Json, setting: str) -> str:
 
 
 def await_setting(client: Client, setting: str, timeout: float, patience: float = FOREVER, tell: Tell = ignore) -> Json:
-    """Return the report when all hosts follow the setting, at the timeout, or when the same hosts were blocked for
+    """Return the report when all hosts apply the setting, at the timeout, or when the same hosts were blocked for
     `patience` seconds."""
     blocked, blocked_at, told_at = "", 0.0, 0.0
     for waited in poll(timeout):

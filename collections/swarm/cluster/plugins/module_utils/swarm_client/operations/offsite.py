@@ -1,4 +1,4 @@
-"""Reads and changes the off-site copy, and waits until it is in step. All functions raise ClientError."""
+"""Reads and changes the off-site copy, and waits until it is up to date. All functions raise ClientError."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ..rules.remedies import PROTECTION_PAGE, verb
 
 PATH = "/swarm-agent/v1/offsite"
 POLL = 0.3  # seconds
-APPEND_ONLY = "The keys may not delete backups, so the cluster expires none off the site. Expire them from elsewhere."
+APPEND_ONLY = "The keys may not delete backups, so retention does not apply off-site. Delete old ones with other keys."
 _VERDICTS = {
     "protected": "The off-site copy is protected against stolen keys",
     "unprotected": "The off-site copy is not protected against stolen keys",
@@ -62,11 +62,13 @@ class Rights:
     """What the keys can do on the server. The defaults stand for an agent that does not test them."""
 
     protection: str = "untested"  # or protected, unprotected, unusable
-    summary: str = "that needs agents of release 0.8"
+    summary: str = "the test needs agents of release 0.8"
 
     @property
     def verdict(self) -> str:
-        text = f"{_VERDICTS.get(self.protection, 'The rights of the off-site keys were not tested')}: {self.summary}."
+        text = (
+            f"{_VERDICTS.get(self.protection, 'The permissions of the off-site keys were not tested')}: {self.summary}."
+        )
         return text if self.protection == "protected" else f"{text} See {PROTECTION_PAGE}"
 
 
@@ -84,7 +86,7 @@ def read_status(client: Client) -> Status:
 
 
 def set_repository(client: Client, repository: str, keys: str, password: str, *, dry_run: bool = False) -> Change:
-    """Test the repository and the rights of its keys, and store both."""
+    """Test the repository and the permissions of its keys, and store both."""
     request = {"Repository": repository, "Keys": keys, "Password": password, "DryRun": dry_run}
     return parse(Change, client.post(PATH, request))
 
@@ -95,14 +97,15 @@ def start_sync(client: Client, *, init: bool = False, resume: bool = False) -> N
 
 
 def turn_off(client: Client) -> None:
-    """Make no more copies. The repository keeps what it has."""
+    """Turn the off-site copy off. Existing backups stay in the repository."""
     client.delete(PATH)
 
 
 def await_results(client: Client, timeout: float = FOREVER, tell: Tell = ignore) -> Status:
-    """Return the status once each copy is in step or is `failing`. The volumes wait for the state, so its failure
-    ends the wait."""
-    remedy, told, last_busy = f"the copy goes on, see {verb('offsite status')}", set[str](), 0.0
+    """Wait until each copy is up to date or `failing`, and return the status.
+
+    The volumes are copied after the cluster's state, so a failure of the state's copy ends the wait."""
+    remedy, told, last_busy = f"the copy continues, see {verb('offsite status')}", set[str](), 0.0
     for waited in poll(timeout, POLL):
         status = read_patiently(lambda: read_status(client), remedy)
         if not status.repository:
@@ -112,7 +115,7 @@ def await_results(client: Client, timeout: float = FOREVER, tell: Tell = ignore)
         if not behind or (status.failing and not is_busy) or (of_state.problem and not of_state.busy):
             return status
         last_busy = waited if is_busy else last_busy
-        if waited - last_busy > polling.PATIENCE:  # nothing is under way that would bring them in step
+        if waited - last_busy > polling.PATIENCE:  # no running job would update them
             break
         for line in sorted({f"{copy.title}: {copy.step}" for copy in status.copies if copy.step} - told):
             told.add(line)

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from ..api.answers import Json
 from ..rules.remedies import DISASTERS_PAGE, Action, verb
 from ..rules.words import age_text
-from .recovery_plan import backup_text
+from .recovery_plan import describe_backup
 
 FORCE, RESUME, FORGET = "force", "resume", "forget"
 _OUTSIDE = ("absent", "inactive")
@@ -20,7 +20,7 @@ _REMOVED = "this host was removed from its cluster"
 
 
 class Refusal(Exception):
-    """Why nothing may be changed, and what to do. `worker`: the host that could go on with a state backup."""
+    """Why nothing may be changed, and what to do. `worker` is the host that could recover from a state backup."""
 
     def __init__(self, text: str, worker: str = "") -> None:
         super().__init__(text)
@@ -28,12 +28,14 @@ class Refusal(Exception):
 
 
 def plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
-    """`addresses` has each host of the inventory, and `reports` those that answer. filter/quorum_plan.yml describes the
-    result. With `agreed`, the result may lose no more than that plan."""
+    """Plan the recovery of the quorum. filter/quorum_plan.yml describes the result.
+
+    `addresses` has each host of the inventory, and `reports` the hosts that answer. With `agreed`, the result may lose
+    no more than that plan."""
     empty: Json = {"action": "", "host": "", "lost": [], "lost_hosts": [], "volumes": [], "lines": [], "refusals": []}
     empty |= {"worker": "", "from_backup": False, "kept": {}}
     try:
-        found = {**empty, **Survey(reports, addresses).plan()}
+        found = {**empty, **Survey(reports, addresses).choose_action()}
         if agreed:
             _check_agreed(found, agreed)
     except Refusal as refusal:
@@ -47,20 +49,20 @@ def _check_agreed(found: Json, agreed: Json) -> None:
         raise Refusal("the hosts have changed since the plan was shown; the next run shows the new plan")
 
 
-def _position(told: Json) -> list[int]:
+def _read_position(told: Json) -> list[int]:
     return [told["Position"]["Term"], told["Position"]["Index"]]
 
 
-def _seconds_since(stamp: str, now: float) -> int:
+def _count_seconds_since(stamp: str, now: float) -> int:
     return max(int(now - datetime.datetime.fromisoformat(f"{stamp[:19]}+00:00").timestamp()), 0)
 
 
-def _names(nodes: list[Json]) -> str:
+def _join_names(nodes: list[Json]) -> str:
     return ", ".join(sorted(node["Hostname"] or node["ID"] for node in nodes))
 
 
 class Survey:
-    """What the hosts say. `managers` has the reports with a raft log, without those that a recovery has dismissed."""
+    """The hosts' reports. `managers` has those with a raft log, except managers that a recovery has removed."""
 
     def __init__(self, reports: Mapping[str, Json], addresses: Mapping[str, list[str]]) -> None:
         self.reports, self.addresses = dict(sorted(reports.items())), addresses
@@ -75,20 +77,22 @@ class Survey:
         self.logged_in = {it["NodeID"] for it in self.members.values()}
         self.alive = self.logged_in | {node["ID"] for node in self.observed if node["Presence"] == "agent"}
 
-    def plan(self) -> Json:
-        """Raises Refusal."""
+    def choose_action(self) -> Json:
+        """Return the plan that fits the reports. Raises Refusal."""
         self._check_one_cluster()
         interrupted = [name for name, it in self.managers.items() if it.get("Forcing")]
         leading = [name for name, it in self.managers.items() if it["HasLeader"]]
         if leading and not interrupted:
-            return self._with_quorum(leading[0])
+            return self._plan_with_quorum(leading[0])
         self._check_all_answer()
         if not self.managers:
-            raise self._without_managers()
-        host = interrupted[0] if interrupted else max(self.managers, key=lambda name: _position(self.managers[name]))
+            raise self._explain_missing_managers()
+        host = (
+            interrupted[0] if interrupted else max(self.managers, key=lambda name: _read_position(self.managers[name]))
+        )
         if not interrupted:
             self._check_quorum_is_lost(host)
-        return self._forcing(host)
+        return self._plan_forced_quorum(host)
 
     # --- reasons to refuse -------------------------------------------------------------------------------------------
 
@@ -96,16 +100,17 @@ class Survey:
         if len({it["ClusterID"] for it in self.members.values()} - {""}) > 1:
             listed = ", ".join(f"{name} ({it['ClusterID'][:12]})" for name, it in self.members.items())
             raise Refusal(
-                f"these hosts are not all in the same cluster: {listed}. Take the others out of the inventory."
+                f"these hosts are not all in the same cluster: {listed}. "
+                f"Remove the hosts of other clusters from the inventory."
             )
         if rivals := [name for name, it in self.former.items() if it["HasLeader"]]:
             raise Refusal(
-                f"{', '.join(rivals)} still leads the cluster as it was before a recovery, and has not heard of that "
-                "one. Switch it off, or open 2377/tcp between it and the new manager."
+                f"{', '.join(rivals)} still leads the cluster as it was before a recovery, and does not know of the "
+                "recovery. Switch that host off, or open 2377/tcp between it and the new manager."
             )
 
     def _check_all_answer(self) -> None:
-        """A member that gives no report may have the newest state, or may complete the quorum."""
+        """Raise Refusal if a member gives no report. It may have the newest state, or may complete the quorum."""
         for name, report in self.reports.items():
             if report["State"] == "stopped":
                 raise Refusal(
@@ -114,18 +119,18 @@ class Survey:
                 )
             if report["State"] == "locked":
                 raise Refusal(
-                    f"{name} is locked, so its state cannot be read. To unlock it, {Action.UNLOCK()}. A run that "
-                    "changes nothing does not unlock it."
+                    f"{name} is locked, so its state cannot be read. To unlock it, {Action.UNLOCK()}. A dry run "
+                    "does not unlock it."
                 )
             if report["State"] == "old":
                 raise Refusal(
                     f"the manager {name} runs a release before 0.7, which cannot report without a quorum. If the "
-                    "others are switched off for good, "
+                    "other managers are switched off permanently, "
                     "run `docker --context swarm swarm init --force-new-cluster` on one manager, "
                     f"and then {Action.REPLACE_HOST('HOST')} for each lost host."
                 )
 
-    def _without_managers(self) -> Refusal:
+    def _explain_missing_managers(self) -> Refusal:
         if following := [name for name, it in self.members.items() if it["HasLeader"]]:
             return Refusal(f"{following[0]} has a leader, which this machine cannot reach. The cluster has a quorum.")
         broken = "".join(f"{name}: {it['Error']}\n" for name, it in self.members.items() if it["Error"])
@@ -146,34 +151,37 @@ class Survey:
             raise Refusal(f"{following[0]} has a leader, so the cluster has a quorum that {host} does not reach.")
         positions = {node["ID"]: node for node in self.observed if "Position" in node}
         if led := [node for node in positions.values() if node["Position"]["HasLeader"]]:
-            raise Refusal(f"{_names(led)} answers another manager and has a leader, so the cluster has a quorum.")
+            raise Refusal(f"{_join_names(led)} answers another manager and has a leader, so the cluster has a quorum.")
         voters = [node for node in best["Nodes"] if node["Votes"]]
         running = {it["NodeID"] for it in self.managers.values()} | positions.keys()
         if 2 * sum(node["ID"] in running for node in voters) > len(voters):
             errors = "".join(f"\n{name}: {it['Error']}" for name, it in self.managers.items() if it["Error"])
             raise Refusal(
-                f"most managers run ({_names([it for it in voters if it['ID'] in running])}), so they can elect a "
+                f"a majority of the managers is running "
+                f"({_join_names([it for it in voters if it['ID'] in running])}), so they can elect a "
                 f"leader. If they have none in a minute, check that they reach each other on 2377/tcp.{errors}"
             )
         for node in (it for it in voters if it["ID"] in self.alive - self.logged_in):
-            if node["ID"] not in positions or _position(positions[node["ID"]]) > _position(best):
+            if node["ID"] not in positions or _read_position(positions[node["ID"]]) > _read_position(best):
                 raise Refusal(
                     f"the manager {node['Hostname']} ({node['Addr']}) runs and may have a newer state than {host}, but "
-                    "this machine cannot log in to it. Mend the login or the inventory, or switch it off."
+                    "this machine cannot log in to it. Fix the ssh login or the inventory, or switch that manager off."
                 )
 
     # --- plans -------------------------------------------------------------------------------------------------------
 
-    def _forcing(self, host: str) -> Json:
+    def _plan_forced_quorum(self, host: str) -> Json:
         best = self.managers[host]
         lost = [node for node in best["Nodes"] if node["ID"] not in self.alive]
-        kept = _kept(lost, best.get("Volumes", ()))
+        kept = _find_kept_nodes(lost, best.get("Volumes", ()))
         removed = [node for node in lost if node["ID"] not in kept]
         hostnames = {node["ID"]: node["Hostname"] for node in removed}
-        volumes = [_volume(it, hostnames, best["Now"]) for it in best.get("Volumes", ()) if it["NodeID"] in hostnames]
+        volumes = [
+            _plan_volume(it, hostnames, best["Now"]) for it in best.get("Volumes", ()) if it["NodeID"] in hostnames
+        ]
         staying = [node for node in best["Nodes"] if node["ID"] in self.alive and node["ID"] != best["NodeID"]]
-        term, index = _position(best)
-        age = age_text(_seconds_since(best["ChangedAt"], best["Now"]))
+        term, index = _read_position(best)
+        age = age_text(_count_seconds_since(best["ChangedAt"], best["Now"]))
         lines = [
             f"{host} becomes the only manager. It has the newest state (term {term}, index {index}), last changed "
             f"{age} ago."
@@ -184,17 +192,17 @@ class Survey:
                 "Services go back to that time."
             ]
         if keys := ", ".join(best.get("AccessKeys", ())):
-            lines.append(f"These access keys are let in, even if you have removed them since: {keys}.")
-        lines += [f"These nodes stay, and managers among them join again: {_names(staying)}."] if staying else []
+            lines.append(f"These access keys can log in, even if you have removed them since: {keys}.")
+        lines += [f"These nodes stay, and managers among them join again: {_join_names(staying)}."] if staying else []
         lines += [f"Node {node['Hostname']} ({node['Addr']}) is lost, and is removed." for node in removed]
-        lines += [*map(_volume_line, volumes), *kept.values()]
+        lines += [*map(_describe_volume, volumes), *kept.values()]
         lines += [_describe_set(it) for it in best.get("Volumes", ()) if it.get("Mix") or it.get("Note")]
         lines += [
-            _last_backup_line(it)
+            _describe_last_backup(it)
             for it in best.get("Volumes", ())
             if it.get("LastTime") and it["NodeID"] not in self.alive
         ]
-        lines += self._warnings(lost, best["Nodes"])
+        lines += self._list_warnings(lost, best["Nodes"])
         lines.append(
             "Changes that only the lost managers have, and all writes after each backup, are lost. The lost hosts must "
             "stay switched off."
@@ -206,30 +214,32 @@ class Survey:
             "from_backup": bool(best.get("FromBackup")),
             "lost": [node["ID"] for node in lost],
             "kept": kept,
-            "lost_hosts": self._hosts_of(removed, best["Nodes"]),
+            "lost_hosts": self._find_lost_hosts(removed, best["Nodes"]),
             "volumes": volumes,
             "lines": lines,
         }
 
-    def _with_quorum(self, host: str) -> Json:
-        """The cluster's record tells an unfinished recovery, and the hosts that an inventory should no longer list."""
+    def _plan_with_quorum(self, host: str) -> Json:
+        """Plan the rest of an unfinished recovery, or the removal of its lost hosts from the inventory."""
         nodes, recovery = self.managers[host]["Nodes"], self.managers[host].get("Recovery")
         lost = [node for node in recovery["Lost"] if node["ID"] not in self.alive] if recovery else []
         present = {node["ID"] for node in nodes}
         if recovery and not recovery["Finished"]:
-            kept = _kept([node for node in lost if node["ID"] in present], self.managers[host].get("Volumes", ()))
+            kept = _find_kept_nodes(
+                [node for node in lost if node["ID"] in present], self.managers[host].get("Volumes", ())
+            )
             return {
                 "action": RESUME,
                 "host": host,
                 "lost": [node["ID"] for node in lost if node["ID"] in present],
                 "kept": kept,
-                "lost_hosts": self._hosts_of([node for node in lost if node["ID"] not in kept], nodes),
+                "lost_hosts": self._find_lost_hosts([node for node in lost if node["ID"] not in kept], nodes),
                 "lines": [
                     f"The recovery of {recovery['At'][:19]}Z is not finished. {host} has a quorum.",
                     *kept.values(),
                 ],
             }
-        if hosts := self._hosts_of([node for node in lost if node["ID"] not in present], nodes):
+        if hosts := self._find_lost_hosts([node for node in lost if node["ID"] not in present], nodes):
             line = (
                 f"The cluster has a quorum. A recovery has removed {', '.join(hosts)}, which the inventory still lists."
             )
@@ -241,8 +251,10 @@ class Survey:
     def _is_host_of(self, name: str, node: Json) -> bool:
         return bool(node["Hostname"] == name or node["Addr"] in self.addresses[name])
 
-    def _hosts_of(self, lost: list[Json], nodes: list[Json]) -> list[str]:
-        """The inventory's hosts that are only these nodes. One that answers stays, unless it knows of its removal."""
+    def _find_lost_hosts(self, lost: list[Json], nodes: list[Json]) -> list[str]:
+        """Return the inventory's hosts that match only lost nodes.
+
+        A host that answers is skipped, unless it reports its own removal."""
         lost_ids = {node["ID"] for node in lost}
         others = [node for node in nodes if node["ID"] not in lost_ids]
 
@@ -253,12 +265,12 @@ class Survey:
         answering = {name for name, report in self.reports.items() if not report["Error"].startswith(_REMOVED)}
         return [name for name in sorted(self.addresses) if name not in answering and is_only_lost(name)]
 
-    def _warnings(self, lost: list[Json], nodes: list[Json]) -> list[str]:
+    def _list_warnings(self, lost: list[Json], nodes: list[Json]) -> list[str]:
         outside = [name for name, it in self.reports.items() if it["State"] in _OUTSIDE]
         machines = {node["ID"] for node in self.observed if node["Presence"] == "machine"}
         found = [f"{name}: {it['Error']}" for name, it in self.members.items() if it["Error"]]
         found += [
-            f"{name} is not in this state. Run `docker --context swarm swarm leave --force` on it, "
+            f"{name} is not a node in the recovered state. Run `docker --context swarm swarm leave --force` on it, "
             f"and then {Action.INSTALL()}."
             for name, it in self.members.items()
             if it["NodeID"] not in {node["ID"] for node in nodes}
@@ -266,7 +278,7 @@ class Survey:
         for node in lost:
             if names := [name for name in outside if self._is_host_of(name, node)]:
                 found.append(
-                    f"{names[0]} runs, but is no member any more. Data on its disk is not used. It stays in the "
+                    f"{names[0]} runs, but is no longer a member. Data on its disk is not used. It stays in the "
                     f"inventory, and {Action.INSTALL()} adds it again."
                 )
             elif node["ID"] in machines:
@@ -282,9 +294,10 @@ class Survey:
         return [f"Warning: {text}" for text in found]
 
 
-def _kept(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str]:
-    """The lost nodes with a volume that no survivor can take, and what to do about each, by id. They stay in the
-    cluster, because only then can a new server get their labels and their place in constraints."""
+def _find_kept_nodes(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str]:
+    """Return advice for each lost node with a volume that no surviving node can take, by node id.
+
+    These nodes stay in the cluster, so that a new server can inherit their labels and their place in constraints."""
     found = {}
     for node in lost:
         own, name = [it for it in volumes if it["NodeID"] == node["ID"]], node["Hostname"]
@@ -303,32 +316,32 @@ def _describe_set(told: Json) -> str:
     return f"Warning: volume {told['Name']}: {told['Note']}. With {Action.ALLOW_MIX()}, it gets that backup."
 
 
-def _last_backup_line(told: Json) -> str:
+def _describe_last_backup(told: Json) -> str:
     return (
-        f"Warning: the survivors know volume {told['Name']}'s last backup, of {told['LastTime'][:19]}Z, only on "
+        f"Warning: volume {told['Name']}'s last backup, of {told['LastTime'][:19]}Z, is known to exist only on "
         f"{', '.join(told['LastHosts'])}. To get it, start one of these hosts first."
     )
 
 
-def _volume(told: Json, hostnames: Mapping[str, str], now: float) -> Json:
-    """In the format of recovery_plan.volume_entry, so that no older backup is taken than the user has seen."""
-    problem = "the survivors know of no backup within reach" if not told["Backup"] else ""
+def _plan_volume(told: Json, hostnames: Mapping[str, str], now: float) -> Json:
+    """Return a volume's entry in the format of recovery_plan.py, so that the recovery uses no older backup."""
+    problem = "the surviving hosts know of no reachable backup" if not told["Backup"] else ""
     return {
         "name": told["Name"],
         "lost": hostnames[told["NodeID"]],
         "backup": told["Backup"],
         "time": told["Time"],
         "order": [told["Generation"], told["Number"], told["Time"]],
-        "age": _seconds_since(told["Time"], now) if told["Time"] else 0,
+        "age": _count_seconds_since(told["Time"], now) if told["Time"] else 0,
         "lacks_last": bool(told.get("LastTime")),
-        "problem": "its backup is a dump, which only you can load" if told["Dump"] else problem,
+        "problem": "its backup is a dump, which you must load manually" if told["Dump"] else problem,
     }
 
 
-def _volume_line(volume: Json) -> str:
+def _describe_volume(volume: Json) -> str:
     if not volume["problem"]:
         hope = "" if volume["lacks_last"] else ", or a newer one"
-        return f"Volume {volume['name']} of {volume['lost']} is recovered from {backup_text(volume)}{hope}."
+        return f"Volume {volume['name']} of {volume['lost']} is recovered from {describe_backup(volume)}{hope}."
     return (
         f"Volume {volume['name']} of {volume['lost']} may NOT be recovered: {volume['problem']}. If so, the lost nodes "
         f"stay and the volumes wait, unless you add {Action.ABANDON_VOLUMES()}."

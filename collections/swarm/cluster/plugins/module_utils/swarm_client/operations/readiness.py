@@ -8,7 +8,7 @@ from typing import Any
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..resources.health import problems, short_by_drains
-from ..resources.routes import floating_problems, router_problem, routers_of
+from ..resources.routes import find_floating_problems, router_problem, routers_of
 from ..resources.volumes import managed_volumes
 
 
@@ -22,7 +22,7 @@ def look(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple[int, li
         services = client.get("/services", status=True) if params["services"] else []
         routers = routers_of(client, nodes) if params.get("routers") else []
         volumes = managed_volumes(client) if services and params.get("drained_slots") else []
-        floating = floating_problems(client, params.get("floating_addresses") or [])
+        floating = find_floating_problems(client, params.get("floating_addresses") or [])
     except ClientError as error:
         return False, (0, [str(error)])
     ignored = [*params.get("ignore_services", ()), *short_by_drains(nodes, services, volumes)]

@@ -34,8 +34,10 @@ _IMAGE_LEVEL = 4
 
 
 class Recovery:
-    """`nodes` are the ids of the lost nodes. `successors` has the id or hostname of the node that takes the place of a
-    lost one; for a plan it need not have joined. `actions` lists what `run` has changed. Methods raise ClientError."""
+    """The recovery from the loss of the nodes with the ids `nodes`. All methods raise ClientError.
+
+    `successors` has the id or hostname of the node that replaces each lost node; for a plan it need not have joined.
+    `actions` lists what `run` has changed."""
 
     def __init__(
         self,
@@ -56,42 +58,42 @@ class Recovery:
         self.warnings: list[str] = []
 
     def plan(self) -> Json:
-        """What `run` would do. Hosts read the repositories for it, and nothing else changes."""
+        """Return what `run` would do. Hosts read the repositories for it, and nothing else changes."""
         lost = self._await_loss()
-        services, living = self._client.get("/services"), self._living()
+        services, living = self._client.get("/services"), self._list_living_nodes()
         managed = {volume["Name"] for volume in volumes.managed_volumes(self._client)}
         entries, tied, notes = [], [], []
         for node in lost:
             entries += self._plan_volumes(node)
-            tied += recovery_plan.tied_services(services, node, living, managed, node["id"] in self._successors)
+            tied += recovery_plan.find_pinned_services(services, node, living, managed, node["id"] in self._successors)
             if node["id"] in self._successors and not self._is_shared(node):
-                notes += recovery_plan.exclusion_lines(services, node, living)
-        return recovery_plan.make_plan(lost, entries, tied, notes, self._without_images(), self._abandon)
+                notes += recovery_plan.describe_exclusions(services, node, living)
+        return recovery_plan.make_plan(lost, entries, tied, notes, self._find_imageless_services(), self._abandon)
 
     def run(self, agreed: Json | None = None) -> Json:
         """Carry the plan out. With `agreed`, no volume gets older data than that plan has shown."""
         lost = self._await_loss()
         for node in lost:
-            if node["id"] in self._successors and self._successor(node) is None:
-                raise ClientError(f"the successor of {node['hostname']} is not a ready node; it must join first")
+            if node["id"] in self._successors and self._find_successor(node) is None:
+                raise ClientError(f"the replacement for {node['hostname']} is not a ready node; it must join first")
         # Only with its successor's labels and constraints can the cluster say where a volume goes.
-        plan = self._checked(self.plan(), agreed)
+        plan = self._check_plan(self.plan(), agreed)
         for node in lost:
-            self._demote(node)
-            self._hand_over(node)
+            self._demote_node(node)
+            self._hand_over_placement(node)
             self._warn_of_exclusions(node)
         if self.actions:
-            plan = self._checked(self.plan(), plan)
+            plan = self._check_plan(self.plan(), plan)
         restored = [volume for volume in plan["volumes"] if not volume["problem"]]
         for volume in restored:
-            self._restore(volume)
+            self._restore_volume(volume)
         for node in lost:
-            self._hand_over(node)  # an update that has found no node for long may have been rolled back
-            self._remove(node, [it["name"] for it in plan["volumes"] if it["problem"]])
-        return self._conclude(plan, restored)
+            self._hand_over_placement(node)  # an update that has found no node for long may have been rolled back
+            self._remove_node(node, [it["name"] for it in plan["volumes"] if it["problem"]])
+        return self._finish_recovery(plan, restored)
 
-    def _checked(self, plan: Json, agreed: Json | None) -> Json:
-        if agreed and (setbacks := recovery_plan.setbacks(plan["volumes"], agreed)):
+    def _check_plan(self, plan: Json, agreed: Json | None) -> Json:
+        if agreed and (setbacks := recovery_plan.list_setbacks(plan["volumes"], agreed)):
             raise ClientError("\n".join([*setbacks, "No volume was changed. The next run shows the new plan."]))
         if plan["refusals"]:
             raise ClientError("\n".join(plan["refusals"]))
@@ -99,38 +101,40 @@ class Recovery:
 
     # --- reading -----------------------------------------------------------------------------------------------------
 
-    def _nodes(self) -> list[Json]:
+    def _list_nodes(self) -> list[Json]:
         return [node_summary(node) for node in self._client.get("/nodes")]
 
-    def _living(self) -> list[Json]:
-        return [node for node in self._nodes() if not is_lost(node) and node["id"] not in self._ids]
+    def _list_living_nodes(self) -> list[Json]:
+        return [node for node in self._list_nodes() if not is_lost(node) and node["id"] not in self._ids]
 
-    def _successor(self, lost: Json) -> Json | None:
+    def _find_successor(self, lost: Json) -> Json | None:
         others = [node for node in self._client.get("/nodes") if node["ID"] not in self._ids]
         found = find_node(others, name) if (name := self._successors.get(lost["id"])) else None
         return node_summary(found) if found and read(found, "Status.State") == "ready" else None
 
     def _is_shared(self, lost: Json) -> bool:
-        """Whether the node's successor also takes the place of another host."""
+        """Return whether the node's successor also takes the place of another host."""
         sharing = [node_id for node_id, name in self._successors.items() if name == self._successors[lost["id"]]]
         return any(self._hostnames.get(node_id, lost["hostname"]) != lost["hostname"] for node_id in sharing)
 
     def _await_loss(self) -> list[Json]:
-        """The lost nodes. One that was removed has no role, and is left out if no volume names it."""
+        """Wait until the lost nodes are down, and return them.
 
-        def ask() -> tuple[bool, list[Json]]:
-            found = [node for node in self._nodes() if node["id"] in self._ids]
+        A removed node has no role, and is skipped if it owns no volume."""
+
+        def check_down() -> tuple[bool, list[Json]]:
+            found = [node for node in self._list_nodes() if node["id"] in self._ids]
             return all(map(is_lost, found)), found
 
         if strangers := sorted(self._successors.keys() - set(self._ids)):
             raise ClientError(f"{', '.join(strangers)} has a successor, but is not among the lost nodes")
-        if named := [node for node in self._nodes() if node["hostname"] in self._ids]:
-            raise ClientError(f"{named[0]['hostname']} is a hostname, which two nodes can have; give the node's id")
+        if named := [node for node in self._list_nodes() if node["hostname"] in self._ids]:
+            raise ClientError(f"{named[0]['hostname']} is a hostname, which may be ambiguous; give the node's id")
         try:
-            listed = {node["id"]: node for node in until(ask, self._patience, POLL)}
+            listed = {node["id"]: node for node in until(check_down, self._patience, POLL)}
         except TimedOut as error:
             names = ", ".join(node["hostname"] for node in error.last if not is_lost(node))
-            advice = f"A host that runs loses nothing if you remove it with {Action.REMOVE_HOST()}."
+            advice = f"To remove a running host without data loss, use {Action.REMOVE_HOST()}."
             raise ClientError(f"{names} is not down, so nothing was changed. {advice}") from None
         removed = {
             it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
@@ -140,8 +144,8 @@ class Recovery:
         self._hostnames |= {node_id: node["hostname"] for node_id, node in known.items()}
         return [known[node_id] for node_id in dict.fromkeys(self._ids) if node_id in known]
 
-    def _cluster_plan(self, lost: Json, target: str) -> list[LostVolume]:
-        """The cluster refuses while other hosts hear the lost one, which they believe for a while after its loss."""
+    def _read_cluster_plan(self, lost: Json, target: str) -> list[LostVolume]:
+        """Return the leader's plan. Retry while other hosts still consider the lost host alive."""
         for _waited in poll(self._patience, POLL):
             if not volumes.owned_by(self._client, lost["id"]):
                 return []
@@ -154,26 +158,28 @@ class Recovery:
         raise ClientError(refusal)
 
     def _plan_volumes(self, lost: Json) -> list[Json]:
-        """The volumes go to the successor, unless one of them gets newer data elsewhere, or can run only there."""
-        successor = self._successor(lost)
+        """Plan a lost node's volumes.
+
+        They go to its successor, unless one gets newer data or can only run elsewhere."""
+        successor = self._find_successor(lost)
         is_due = lost["id"] in self._successors and (successor is None or self._lacks_handover(lost, successor))
         if lost["id"] not in self._successors:
-            return self._listed(lost, "", is_due, recovery_plan.advise_host(lost, self._living()))
+            return self._search_and_plan(lost, "", is_due, recovery_plan.advise_host(lost, self._list_living_nodes()))
         if successor is None:
-            return self._listed(lost, "", is_due)
-        preferred = self._listed(lost, successor["id"], is_due)
+            return self._search_and_plan(lost, "", is_due)
+        preferred = self._search_and_plan(lost, successor["id"], is_due)
         self._refuse_own_data(lost, successor, adopted={it["name"] for it in preferred if it["intact"]})
         if not any(volume["problem"] or volume["warnings"] for volume in preferred):
             return preferred
-        chosen = self._listed(lost, "", is_due)
+        chosen = self._search_and_plan(lost, "", is_due)
         named = {volume["name"]: volume for volume in preferred}
         return chosen if any(is_worse(named.get(it["name"], it), it) for it in chosen) else preferred
 
-    def _listed(self, lost: Json, target: str, awaits_successor: bool, advice: str = "") -> list[Json]:
-        """The plan, after each new owner has read the repository. `advice` is for a volume that no host can take."""
-        planned = self._cluster_plan(lost, target)
+    def _search_and_plan(self, lost: Json, target: str, awaits_successor: bool, advice: str = "") -> list[Json]:
+        """Let each new owner read the repository, and return the plan. `advice` is for a volume without a host."""
+        planned = self._read_cluster_plan(lost, target)
         found = volume_recovery.search_backups(self._jobs, lost["id"], target, planned, allow_mix=self._allow_mix)
-        return [recovery_plan.volume_entry(entry, lost, time.time(), awaits_successor, advice) for entry in found]
+        return [recovery_plan.make_volume_entry(entry, lost, time.time(), awaits_successor, advice) for entry in found]
 
     def _refuse_own_data(self, lost: Json, successor: Json, adopted: set[str]) -> None:
         """Refuse to replace data of the successor that the cluster does not recognize as a volume's current data."""
@@ -189,10 +195,10 @@ class Recovery:
         if refusals:
             recover = verb(f"volume recover {lost['id']}")
             raise ClientError(
-                "\n".join([*refusals, f"To take the backups instead, run {recover}. Then run this again."])
+                "\n".join([*refusals, f"To restore the backups instead, run {recover}. Then run this again."])
             )
 
-    def _without_images(self) -> dict[str, str]:
+    def _find_imageless_services(self) -> dict[str, str]:
         if volumes.level_of(self._client) < _IMAGE_LEVEL:
             return {}
         images = image_copies.await_copies(self._client, self._patience, lambda image: image["State"] == "checking")
@@ -200,12 +206,12 @@ class Recovery:
 
     # --- changing ----------------------------------------------------------------------------------------------------
 
-    def _restore(self, volume: Json) -> None:
-        """The generation ties the request to the lost data, and the cluster gives up if their owner returns."""
+    def _restore_volume(self, volume: Json) -> None:
+        """Restore one volume. The generation ties the request to the lost data; the owner's return cancels it."""
         name = volume["name"]
         present = self._client.get(path_of(name))
         if present["State"] != "unavailable":
-            raise ClientError(f"the owner of volume {name} is not lost any more, so its data stays")
+            raise ClientError(f"the owner of volume {name} is not lost any more, so its data was not replaced")
         backup = None if volume["intact"] else Backup(volume["backup"])
         entry = LostVolume(
             name,
@@ -221,8 +227,8 @@ class Recovery:
             raise ClientError(f"volume {name} is not recovered, and no node was removed: {error.reason}") from None
         self.actions.append(f"recovered volume {name} on {volume['host']}")
 
-    def _demote(self, lost: Json) -> None:
-        """A lost manager counts for the quorum, and gives no vote."""
+    def _demote_node(self, lost: Json) -> None:
+        """Demote a lost manager, because it counts towards the quorum but cannot vote."""
         path = f"/nodes/{lost['id']}"
         if lost["role"] and update_spec(self._client, path, lambda spec: {**spec, "Role": "worker"}):
             self.actions.append(f"demoted {lost['hostname']}")
@@ -232,39 +238,43 @@ class Recovery:
                 f"{lost['hostname']} is not demoted",
             )
 
-    def _stale_services(self, lost: Json, successor: Json) -> dict[str, list[str]]:
-        """The new constraints of the services that name the lost node, by the services' names."""
-        living, is_shared = self._living(), self._is_shared(lost)
+    def _plan_constraints(self, lost: Json, successor: Json) -> dict[str, list[str]]:
+        """Return the new constraints of the services that name the lost node, by the services' names."""
+        living, is_shared = self._list_living_nodes(), self._is_shared(lost)
         return {
             service["Spec"]["Name"]: wanted
             for service in self._client.get("/services")
-            if (wanted := recovery_plan.repointed(service["Spec"], lost, successor, living, is_shared=is_shared))
+            if (
+                wanted := recovery_plan.rewrite_constraints(
+                    service["Spec"], lost, successor, living, is_shared=is_shared
+                )
+            )
             != (read(service["Spec"], CONSTRAINTS) or [])
         }
 
     def _lacks_handover(self, lost: Json, successor: Json) -> bool:
-        lacks_labels = recovery_plan.inherited_labels(lost).keys() - successor["labels"].keys()
-        return bool(lacks_labels or self._stale_services(lost, successor))
+        lacks_labels = recovery_plan.select_inherited_labels(lost).keys() - successor["labels"].keys()
+        return bool(lacks_labels or self._plan_constraints(lost, successor))
 
-    def _hand_over(self, lost: Json) -> None:
+    def _hand_over_placement(self, lost: Json) -> None:
         """Give the successor the lost node's labels, and its place in constraints. The successor's own labels win."""
-        if (successor := self._successor(lost)) is None:
+        if (successor := self._find_successor(lost)) is None:
             return
-        labels, host = recovery_plan.inherited_labels(lost), successor["hostname"]
+        labels, host = recovery_plan.select_inherited_labels(lost), successor["hostname"]
 
-        def labelled(spec: Json) -> Json:
+        def add_labels(spec: Json) -> Json:
             return {**spec, "Labels": labels | (spec.get("Labels") or {})}
 
-        if labels and update_spec(self._client, f"/nodes/{successor['id']}", labelled):
+        if labels and update_spec(self._client, f"/nodes/{successor['id']}", add_labels):
             self.actions.append(f"gave {host} the labels of {lost['hostname']}")
-        for name, constraints in self._stale_services(lost, successor).items():
+        for name, constraints in self._plan_constraints(lost, successor).items():
 
-            def placed(spec: Json, constraints: list[str] = constraints) -> Json:
+            def set_constraints(spec: Json, constraints: list[str] = constraints) -> Json:
                 template = spec["TaskTemplate"]
                 placement = {**template["Placement"], "Constraints": constraints}
                 return {**spec, "TaskTemplate": {**template, "Placement": placement}}
 
-            update_spec(self._client, f"/services/{name}", placed)
+            update_spec(self._client, f"/services/{name}", set_constraints)
             self.actions.append(f"put {host} into the constraints of service {name}")
             self.warnings.append(
                 f"service {name} now has the constraints {', '.join(constraints)}. If a file names "
@@ -272,18 +282,19 @@ class Recovery:
             )
 
     def _warn_of_exclusions(self, lost: Json) -> None:
-        """Those that remain after the handover."""
-        if (successor := self._successor(lost)) is None:
+        """Add a warning for each `!=` constraint that still names the lost node after the handover."""
+        if (successor := self._find_successor(lost)) is None:
             return
-        living = self._living()
+        living = self._list_living_nodes()
         self.warnings += [
-            f"service {it['Spec']['Name']} was kept off {lost['hostname']}, but may run on {successor['hostname']}, "
+            f"service {it['Spec']['Name']} was excluded from {lost['hostname']}, "
+            f"but may run on {successor['hostname']}, "
             "which replaces other hosts too"
             for it in self._client.get("/services")
-            if recovery_plan.exclusions(it["Spec"], lost, living)
+            if recovery_plan.find_exclusions(it["Spec"], lost, living)
         ]
 
-    def _remove(self, lost: Json, abandoned: list[str]) -> None:
+    def _remove_node(self, lost: Json, abandoned: list[str]) -> None:
         if not lost["role"]:
             return
         path = f"/nodes/{lost['id']}"
@@ -296,29 +307,31 @@ class Recovery:
 
     # --- the end -----------------------------------------------------------------------------------------------------
 
-    def _conclude(self, plan: Json, restored: list[Json]) -> Json:
+    def _finish_recovery(self, plan: Json, restored: list[Json]) -> Json:
         """Wait for the tasks, and say what is left to do. An interrupted run may have restored other volumes."""
         of_backups = self._renew_backups() if self.actions else []
-        imageless = self._without_images()
+        imageless = self._find_imageless_services()
         listed = volumes.managed_volumes(self._client)
         waiting = [volume for volume in listed if volume["State"] == "unavailable"]
         able = [it["Name"] for it in listed if it not in waiting and imageless.keys().isdisjoint(it["Services"])]
         own = [volume["name"] for volume in restored if volume["name"] in able]
         failed, blocked = volume_changes.await_tasks(self._client, own, self._timeout)
-        lines = [f"Volume {it['name']} is on {it['host']}, with {recovery_plan.backup_text(it)}." for it in restored]
+        lines = [
+            f"Volume {it['name']} is on {it['host']}, with {recovery_plan.describe_backup(it)}." for it in restored
+        ]
         lines += [
             f"Volume {it['Name']} has no data, and its tasks wait. See {verb('volume recover ' + it['NodeID'])}."
             if it["Services"]
             else f"Volume {it['Name']} has no data, and no service uses it. See {verb('volume inspect ' + it['Name'])}."
             for it in waiting
         ]
-        lines += recovery_plan.image_lines(imageless)
+        lines += recovery_plan.describe_lost_images(imageless)
         # A service may need one that lacks its image or its data.
         if failed and not imageless and not waiting:
             raise ClientError("\n".join([*lines, f"The lost nodes are removed, but {'; '.join(failed)}"]))
         stuck = [it["name"] for it in plan["services"] if not it["follows"]]
         excused = {*imageless, *stuck, *(name for volume in waiting for name in volume["Services"])}
-        short = self._short_services(excused, 0 if excused else self._patience)
+        short = self._find_short_services(excused, 0 if excused else self._patience)
         self.warnings += [*failed, *blocked]
         lines += [f"Service {name} cannot run until you change its constraints." for name in stuck]
         lines += [
@@ -334,8 +347,9 @@ class Recovery:
         }
 
     def _renew_backups(self) -> list[str]:
-        """Back up the state, whose last backup has the lost nodes, and say what is wrong off the site. A failure is
-        only reported. A restore of the cluster turns its backups on later."""
+        """Make a state backup without the lost nodes, and return lines about it and about failing off-site copies.
+
+        A failure is only reported. This is skipped during a cluster restore, which turns backups on later."""
         try:
             if restore_plan.progress_in(labels_of(self._client.get("/swarm"))):
                 return []
@@ -344,18 +358,20 @@ class Recovery:
             return []
         try:
             Jobs(self._client, min(STATE_TIMEOUT, self._timeout)).run(STATE, "backups", {})
-            lines = ["A new state backup has the present nodes."]
+            lines = ["A new state backup has the current nodes."]
         except ClientError as error:
-            lines = [f"The state has no new backup: {error.reason}. Try again with {verb('state backup')}."]
+            lines = [f"The new state backup failed: {error.reason}. Try again with {verb('state backup')}."]
         with contextlib.suppress(ClientError):
             if failing := [copy.volume for copy in offsite.read_status(self._client).failing]:
-                lines.append(f"The off-site copy of {', '.join(failing)} is not in step; run {verb('offsite sync')}.")
+                lines.append(
+                    f"The off-site copy of {', '.join(failing)} is not up to date; run {verb('offsite sync')}."
+                )
         return lines
 
-    def _short_services(self, excused: set[str], seconds: float) -> list[Json]:
-        """The services that lack tasks after this time. Those that end by themselves are left out."""
+    def _find_short_services(self, excused: set[str], seconds: float) -> list[Json]:
+        """Return the services that still lack tasks after `seconds`. Services that end by themselves are skipped."""
 
-        def ask() -> tuple[bool, list[Json]]:
+        def check_replicas() -> tuple[bool, list[Json]]:
             lasting = [
                 service_summary(service)
                 for service in self._client.get("/services", status=True)
@@ -365,5 +381,5 @@ class Recovery:
             return not short, short
 
         with contextlib.suppress(TimedOut):
-            until(ask, seconds, POLL)
-        return ask()[1]
+            until(check_replicas, seconds, POLL)
+        return check_replicas()[1]

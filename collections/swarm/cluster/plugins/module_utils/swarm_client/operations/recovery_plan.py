@@ -1,4 +1,4 @@
-"""Decides what the recovery from lost nodes does, and puts it into words. No I/O; the caller gives the time.
+"""Plans and describes the recovery from lost nodes. No I/O; the caller passes the time.
 
 A successor takes a lost node's labels, and perhaps its name. Services that have waited for that node then start at
 once. So the plan also looks for their data outside managed volumes, which would begin empty.
@@ -24,20 +24,20 @@ _OF_THE_SYSTEM = re.compile(r"/((dev|proc|sys|run|var/run)(/.*)?)?")
 
 
 def is_lost(node: Json) -> bool:
-    """Whether the managers count the node as down."""
+    """Return whether the managers count the node as down."""
     return bool(node["state"] == "down")
 
 
-def inherited_labels(node: Json) -> dict[str, str]:
-    """The labels that a successor gets. The cluster's own ones describe one machine, or come from the inventory."""
+def select_inherited_labels(node: Json) -> dict[str, str]:
+    """Return the labels that a successor gets. `swarm.*` labels describe one machine, or come from the inventory."""
     return {name: text for name, text in node["labels"].items() if not name.startswith("swarm.")}
 
 
 # --- constraints -----------------------------------------------------------------------------------------------------
 
 
-def _asked(constraint: str) -> tuple[str, str]:
-    """The key and the value of a constraint with `==`. Only a label's name is case-sensitive."""
+def _parse_equality(constraint: str) -> tuple[str, str]:
+    """Return the key and the value of a constraint with `==`. Only a label's name is case-sensitive."""
     found = _EQUALS.fullmatch(constraint)
     if not found:
         return "", ""
@@ -45,45 +45,52 @@ def _asked(constraint: str) -> tuple[str, str]:
     return key.lower() if key.lower() in _NAMES else key, found[2].lower()
 
 
-def _meets(node: Json, constraint: str) -> bool:
-    key, value = _asked(constraint)
+def _meets_constraint(node: Json, constraint: str) -> bool:
+    key, value = _parse_equality(constraint)
     known = {"node.id": node["id"], "node.hostname": node["hostname"]}
     known |= {f"node.labels.{name}": text for name, text in node["labels"].items()}
     return key in known and known[key].lower() == value
 
 
-def ties(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
-    """The constraints of a service that the lost node has met, and that no living one meets."""
+def find_pinning_constraints(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+    """Return the constraints of a service that the lost node has met, and that no living one meets."""
     constraints = read(spec, CONSTRAINTS) or []
-    return [it for it in constraints if _meets(lost, it) and not any(_meets(node, it) for node in living)]
+    return [
+        it
+        for it in constraints
+        if _meets_constraint(lost, it) and not any(_meets_constraint(node, it) for node in living)
+    ]
 
 
-def exclusions(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
-    """The constraints with `!=` that name the lost node, and no living one."""
+def find_exclusions(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+    """Return the constraints with `!=` that name the lost node, and no living one."""
 
-    def names(node: Json, constraint: str) -> bool:
+    def excludes_node(node: Json, constraint: str) -> bool:
         opposite = constraint.replace("!=", "==")
-        return "!=" in constraint and _asked(opposite)[0] in _NAMES and _meets(node, opposite)
+        return "!=" in constraint and _parse_equality(opposite)[0] in _NAMES and _meets_constraint(node, opposite)
 
     constraints = read(spec, CONSTRAINTS) or []
-    return [it for it in constraints if names(lost, it) and not any(names(node, it) for node in living)]
+    return [it for it in constraints if excludes_node(lost, it) and not any(excludes_node(node, it) for node in living)]
 
 
-def repointed(spec: Json, lost: Json, successor: Json, living: Sequence[Json], *, is_shared: bool) -> list[str]:
-    """The service's constraints, with the successor in the place of the lost node. A successor of several hosts is not
-    excluded, because the service may have run on the others."""
-    stale = ties(spec, lost, living) + ([] if is_shared else exclusions(spec, lost, living))
+def rewrite_constraints(
+    spec: Json, lost: Json, successor: Json, living: Sequence[Json], *, is_shared: bool
+) -> list[str]:
+    """Return the service's constraints with the successor in place of the lost node.
+
+    A successor of several hosts is not excluded, because the service may have run on the other hosts."""
+    stale = find_pinning_constraints(spec, lost, living) + ([] if is_shared else find_exclusions(spec, lost, living))
     names = {"node.id": successor["id"], "node.hostname": successor["hostname"]}
 
-    def rewritten(constraint: str) -> str:
-        key, operator = _asked(constraint.replace("!=", "=="))[0], "!=" if "!=" in constraint else "=="
+    def rewrite_constraint(constraint: str) -> str:
+        key, operator = _parse_equality(constraint.replace("!=", "=="))[0], "!=" if "!=" in constraint else "=="
         return f"{key}{operator}{names[key]}" if constraint in stale and key in names else constraint
 
-    return [rewritten(constraint) for constraint in read(spec, CONSTRAINTS) or []]
+    return [rewrite_constraint(constraint) for constraint in read(spec, CONSTRAINTS) or []]
 
 
-def _unmanaged_data(service: Json, managed: Collection[str]) -> list[str]:
-    """The service's volumes and folders of the host that it writes, and that have no backups."""
+def _list_unmanaged_data(service: Json, managed: Collection[str]) -> list[str]:
+    """Return the service's writable volumes and bind mounts that have no backups."""
     found = []
     for mount in read(service, "Spec.TaskTemplate.ContainerSpec.Mounts") or []:
         source = mount.get("Source") or ""
@@ -101,13 +108,13 @@ def _unmanaged_data(service: Json, managed: Collection[str]) -> list[str]:
     return found
 
 
-def tied_services(
+def find_pinned_services(
     services: Iterable[Json], lost: Json, living: Sequence[Json], managed: Collection[str], has_successor: bool
 ) -> list[Json]:
-    """The services that could run only on the lost node."""
+    """Return the services that could run only on the lost node."""
     found = []
     for service in services:
-        constraints = ties(service["Spec"], lost, living)
+        constraints = find_pinning_constraints(service["Spec"], lost, living)
         if not constraints:
             continue
         is_stopped = read(service, "Spec.Mode.Replicated.Replicas") == 0
@@ -117,7 +124,7 @@ def tied_services(
                 "lost": lost["hostname"],
                 "constraints": constraints,
                 "follows": has_successor,
-                "data": [] if is_stopped else _unmanaged_data(service, managed),
+                "data": [] if is_stopped else _list_unmanaged_data(service, managed),
             }
         )
     return found
@@ -126,9 +133,11 @@ def tied_services(
 # --- volumes and images ----------------------------------------------------------------------------------------------
 
 
-def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bool, advice: str) -> Json:
-    """One volume of the plan. `found` is the cluster's own plan for it. A successor that has not joined yet may be the
-    only node that can take the volume, so until then a lack of nodes is no problem. Otherwise it gets `advice`."""
+def make_volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bool, advice: str) -> Json:
+    """Return the plan's entry for one volume. `found` is the leader's plan for it.
+
+    A successor that has not joined yet may be the only node that can take the volume, so until then a lack of nodes is
+    no problem. Otherwise `advice` is added to that problem."""
     backup = found.snapshot
     if backup is None or (not found.node_id and backup.hostname == lost["hostname"]):
         backup = Backup(id="")
@@ -139,7 +148,7 @@ def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bo
     elif not backup.id:
         problem = found.lack or ("no backup of it was found" if found.configured else "it has no backups")
     elif backup.dump:
-        problem = "its backup is a dump, which only you can load"
+        problem = "its backup is a dump, which you must load manually"
     elif found.mix:
         problem = found.problem
     elif awaits_successor:
@@ -163,7 +172,7 @@ def volume_entry(found: LostVolume, lost: Json, now: float, awaits_successor: bo
 
 
 def advise_host(lost: Json, living: Sequence[Json]) -> str:
-    """Say how to get a host for a volume that has a backup, but no host to go to."""
+    """Return advice for a volume that has a backup, but no suitable host."""
     advice = f"for a new server with the old one's labels, use {Action.REPLACE_HOST(lost['hostname'])}"
     if inactive := [node["hostname"] for node in living if node["availability"] != "active"]:
         return f"to let {inactive[0]} accept tasks, use {Action.ACTIVATE_HOST(inactive[0])}; {advice}"
@@ -171,14 +180,14 @@ def advise_host(lost: Json, living: Sequence[Json]) -> str:
 
 
 def is_worse(entry: Json, other: Json) -> bool:
-    """Whether the first plan for a volume gives it older data than the second, or none."""
+    """Return whether the first plan for a volume gives it older data than the second, or none."""
     if entry.get("intact") or other.get("intact"):
         return not entry.get("intact")
     return not other["problem"] and bool(entry["problem"] or list(entry["order"]) < list(other["order"]))
 
 
 def without_images(images: Iterable[Json], services: Iterable[Json]) -> dict[str, str]:
-    """The project of each service whose built image or content no host has. It is "" for a service outside of one."""
+    """Map each service whose built image or content no host has to its project, or to "" if it has none."""
     names = {name for image in images if image["State"] == "missing" for name in image["Services"]}
     return {it["Spec"]["Name"]: labels_of(it).get(_STACK, "") for it in services if it["Spec"]["Name"] in names}
 
@@ -194,10 +203,10 @@ def make_plan(
     imageless: dict[str, str],
     abandon: bool,
 ) -> Json:
-    """The plan in the format that the module returns."""
-    lines = [line for volume in volumes for line in _volume_lines(volume)]
-    lines += [_service_line(service) for service in services]
-    lines += notes + image_lines(imageless)
+    """Return the plan in the format that the module returns."""
+    lines = [line for volume in volumes for line in _describe_volume(volume)]
+    lines += [_describe_service(service) for service in services]
+    lines += notes + describe_lost_images(imageless)
     lines += [f"Node {node['id']} ({node['hostname']}) is removed." for node in nodes if node["role"]]
     if any(not volume["problem"] and not volume["intact"] for volume in volumes):
         lines.append("All changes after each backup are lost. The lost hosts must stay switched off.")
@@ -206,12 +215,12 @@ def make_plan(
         "volumes": volumes,
         "services": services,
         "projects": projects_of(imageless),
-        "refusals": [] if abandon else _refusals(volumes, services),
+        "refusals": [] if abandon else _list_refusals(volumes, services),
         "lines": lines,
     }
 
 
-def _refusals(volumes: list[Json], services: list[Json]) -> list[str]:
+def _list_refusals(volumes: list[Json], services: list[Json]) -> list[str]:
     found = [f"volume {it['name']} cannot be recovered: {it['problem']}" for it in volumes if it["problem"]]
     found += [
         f"service {it['name']} would start without its {' and '.join(it['data'])}. To keep it from starting, run "
@@ -219,33 +228,35 @@ def _refusals(volumes: list[Json], services: list[Json]) -> list[str]:
         for it in services
         if it["follows"] and it["data"]
     ]
-    advice = f"To go on without this data, add {Action.ABANDON_VOLUMES()}. See {DISASTERS_PAGE}."
+    advice = f"To continue without this data, add {Action.ABANDON_VOLUMES()}. See {DISASTERS_PAGE}."
     return [*found, advice] if found else []
 
 
-def setbacks(volumes: Iterable[Json], agreed: Json) -> list[str]:
-    """What has become worse since the user agreed to a plan."""
+def list_setbacks(volumes: Iterable[Json], agreed: Json) -> list[str]:
+    """Return what has become worse since the user agreed to a plan."""
     shown, found = {it["name"]: it for it in agreed.get("volumes", ())}, []
     for volume in volumes:
         before = shown.get(volume["name"])
         if before is None:
             found.append(f"volume {volume['name']} was not in the plan")
         elif is_worse(volume, before):
-            now = volume["problem"] or f"its newest backup within reach is of {moment_text(volume['time'])}"
-            promised = backup_text(before) if before.get("intact") else f"the backup of {moment_text(before['time'])}"
+            now = volume["problem"] or f"its newest reachable backup is from {moment_text(volume['time'])}"
+            promised = (
+                describe_backup(before) if before.get("intact") else f"the backup of {moment_text(before['time'])}"
+            )
             found.append(f"volume {volume['name']} cannot get {promised}: {now}")
     return found
 
 
-def _volume_lines(volume: Json) -> list[str]:
+def _describe_volume(volume: Json) -> list[str]:
     if volume["problem"]:
         fate = f"is NOT recovered: {volume['problem']}. Its tasks keep waiting."
     else:
-        fate = f"goes to {volume['host'] or 'the new host'}, from {backup_text(volume)}."
+        fate = f"goes to {volume['host'] or 'the new host'}, from {describe_backup(volume)}."
     return [f"Volume {volume['name']} {fate}", *(f"  Warning: {text}" for text in volume["warnings"])]
 
 
-def _service_line(service: Json) -> str:
+def _describe_service(service: Json) -> str:
     name, constraints = service["name"], " and ".join(service["constraints"])
     if not service["follows"]:
         return f"Service {name} cannot run until you change its constraint {constraints}."
@@ -253,29 +264,30 @@ def _service_line(service: Json) -> str:
     return f"Service {name} ({constraints}) goes to the host that replaces {service['lost']}{empty}."
 
 
-def exclusion_lines(services: Iterable[Json], lost: Json, living: Sequence[Json]) -> list[str]:
-    """The services that will avoid the lost node's successor."""
+def describe_exclusions(services: Iterable[Json], lost: Json, living: Sequence[Json]) -> list[str]:
+    """Return a line for each service that will be excluded from the lost node's successor."""
     return [
-        f"Service {it['Spec']['Name']} ({' and '.join(found)}) is kept off the host that replaces {lost['hostname']}."
+        f"Service {it['Spec']['Name']} ({' and '.join(found)}) is excluded from the host that replaces "
+        f"{lost['hostname']}."
         for it in services
-        if (found := exclusions(it["Spec"], lost, living))
+        if (found := find_exclusions(it["Spec"], lost, living))
     ]
 
 
-def backup_text(volume: Json) -> str:
-    """Which data a volume gets."""
+def describe_backup(volume: Json) -> str:
+    """Describe the data that a volume gets."""
     if volume.get("intact"):
         return f"the data that {volume['host']} has"
     return f"backup {volume['backup'][:8]} of {moment_text(volume['time'])} ({age_text(volume['age'])} old)"
 
 
 def projects_of(imageless: dict[str, str]) -> list[str]:
-    """The projects that need a deployment."""
+    """Return the projects that need a deployment."""
     return sorted(set(imageless.values()) - {""})
 
 
-def image_lines(imageless: dict[str, str]) -> list[str]:
-    """What to do about lost images."""
+def describe_lost_images(imageless: dict[str, str]) -> list[str]:
+    """Return lines that say how to replace the lost images."""
     lines = [
         f"Project {project} needs `swarm deploy`: no host has the built image or the files of "
         f"{', '.join(sorted(name for name, its in imageless.items() if its == project))}."

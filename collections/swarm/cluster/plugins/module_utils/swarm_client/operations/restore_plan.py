@@ -17,7 +17,7 @@ from ..api.answers import Json
 from ..rules.address_choice import is_address
 from ..rules.remedies import DISASTERS_PAGE, Action, verb
 from . import encryption
-from .recovery_plan import backup_text, image_lines
+from .recovery_plan import describe_backup, describe_lost_images
 from .volume_recovery import advise_mix, advise_skipped
 
 LABEL = "swarm.cluster.restore"
@@ -39,30 +39,32 @@ class Progress(NamedTuple):
 
 
 def progress_in(labels: Mapping[str, str]) -> Progress | None:
-    """How far an unfinished restore has come; None for any other cluster."""
+    """Return the progress of an unfinished restore, or None if there is none."""
     words = labels.get(LABEL, "").split()
     return Progress(*words) if len(words) == len(Progress._fields) else None
 
 
 def later_backups(newest: Json, progress: Progress | None) -> list[str]:
-    """A sign that the original has run since the restore began: a paused cluster writes no state backup there."""
+    """Return evidence that the original cluster has run since the restore began.
+
+    A paused cluster writes no state backup to the repository, so a new backup must be the original's."""
     if progress is None or progress.stage != PAUSED or newest["ID"] == progress.newest:
         return []
     return [
-        f"it has made a state backup at {newest['Time'][:19]}Z, after these servers got theirs. If it was lost "
-        "since, restore that one on empty servers"
+        f"it has made a state backup at {newest['Time'][:19]}Z, after this restore began. If that cluster was lost "
+        "since, restore the newer backup on empty servers"
     ]
 
 
 def strangers(hosts: Sequence[Json], node_ids: Sequence[str]) -> list[str]:
-    """The hosts that are in a cluster, but are none of these nodes of an unfinished restore."""
+    """Return the hosts that are in a cluster, but are not among these nodes of an unfinished restore."""
     members = [host for host in hosts if host["local_state"] not in ("absent", "inactive")]
     ours = {*node_ids, ""} if node_ids else set()  # a host that still joins has no id
     return [host["name"] for host in members if host["node_id"] not in ours]
 
 
-def successors(old: Sequence[Json], hosts: Sequence[Json]) -> dict[str, Json]:
-    """The new host of each old node: the one with its hostname, else with its address, else the least burdened one."""
+def choose_successors(old: Sequence[Json], hosts: Sequence[Json]) -> dict[str, Json]:
+    """Choose each old node's new host: by hostname, else by address, else the host that replaces the fewest nodes."""
     found: dict[str, Json] = {}
     for theirs, ours in (("Hostname", "hostname"), ("Address", "address")):
         known = {host[ours]: host for host in hosts}
@@ -84,11 +86,11 @@ def make_plan(
     signs: list[str],
     allow_mix: bool = False,
 ) -> Json:
-    """The plan in the format that the module returns. `signs` say why the original cluster seems to run."""
+    """Return the plan in the format that the module returns. `signs` say why the original cluster seems to run."""
     contents = saved["Contents"]
-    heirs = successors(contents["Hosts"], hosts)
-    volumes = [_volume(volume, heirs, now, allow_mix) for volume in contents["Volumes"]]
-    backup = _backup(saved["Snapshot"], now)
+    heirs = choose_successors(contents["Hosts"], hosts)
+    volumes = [_plan_volume(volume, heirs, now, allow_mix) for volume in contents["Volumes"]]
+    backup = _summarize_backup(saved["Snapshot"], now)
     addresses = [host["address"] for host in hosts]
     return {
         **backup,
@@ -96,29 +98,38 @@ def make_plan(
         "cluster_id": contents["ClusterID"],
         "is_copy": contents["IsCopy"],
         "encrypted": contents["Encrypted"] or bool(encryption.public(addresses)),
-        "variables": _variables(contents),
+        "variables": _derive_variables(contents),
         "successors": {node_id: host["hostname"] for node_id, host in heirs.items()},
         "volumes": volumes,
         "unknown_volumes": contents["UnknownVolumes"],
         "names": [name["Name"] for name in contents["Names"]],
         "lines": [
-            f"Cluster {contents['ClusterID']} gets its state from {backup_text(backup)}.",
-            *_host_lines(contents["Hosts"], hosts, heirs),
-            *map(_volume_line, volumes),
+            f"Cluster {contents['ClusterID']} gets its state from {describe_backup(backup)}.",
+            *_describe_hosts(contents["Hosts"], hosts, heirs),
+            *map(_describe_volume, volumes),
             *_describe_sets(contents["Volumes"], allow_mix),
             *unknown_lines(contents["UnknownVolumes"]),
-            *(f"Volumes that are newer than the state may be missing here: {why}" for why in contents["Unlisted"]),
-            *(f"Service {name} starts WITHOUT its {' and '.join(data)}." for name, data in _unmanaged(contents)),
-            *image_lines(contents["Built"]),
+            *(
+                f"Volumes that are newer than the state backup may be missing here: {why}"
+                for why in contents["Unlisted"]
+            ),
+            *(
+                f"Service {name} starts WITHOUT its {' and '.join(data)}."
+                for name, data in _list_unmanaged_data(contents)
+            ),
+            *describe_lost_images(contents["Built"]),
             *_describe_access(contents, now),
-            *_notes(contents, hosts, now),
-            *_ending(trial),
+            *_list_notes(contents, hosts, now),
+            *_list_final_warnings(trial),
         ],
-        "refusals": [*([] if trial else _alive(signs)), *([] if abandon else _losses(contents, volumes))],
+        "refusals": [
+            *([] if trial else _explain_running_original(signs)),
+            *([] if abandon else _list_losses(contents, volumes)),
+        ],
     }
 
 
-def _backup(snapshot: Json | None, now: float) -> Json:
+def _summarize_backup(snapshot: Json | None, now: float) -> Json:
     if not snapshot:
         return {"backup": "", "time": "", "order": [], "age": 0}
     taken = datetime.datetime.fromisoformat(f"{snapshot['Time'][:19]}+00:00").timestamp()
@@ -126,22 +137,22 @@ def _backup(snapshot: Json | None, now: float) -> Json:
     return {"backup": snapshot["ID"], "time": snapshot["Time"], "order": order, "age": max(int(now - taken), 0)}
 
 
-def _volume(volume: Json, heirs: Mapping[str, Json], now: float, allow_mix: bool) -> Json:
+def _plan_volume(volume: Json, heirs: Mapping[str, Json], now: float, allow_mix: bool) -> Json:
     snapshot, problem = volume.get("Snapshot"), volume["Problem"]
     if not allow_mix:
         snapshot, problem = volume.get("InSet", snapshot), problem or advise_mix(volume.get("Mix", ""))
     is_dump = bool(snapshot and snapshot["Dump"])
     return {
-        **_backup(snapshot, now),
+        **_summarize_backup(snapshot, now),
         "name": volume["Name"],
         "node_id": volume["NodeID"],
         "host": heirs.get(volume["NodeID"], {}).get("hostname", ""),
-        "problem": "its backup is a dump, which only you can load" if is_dump else problem,
+        "problem": "its backup is a dump, which you must load manually" if is_dump else problem,
     }
 
 
-def _variables(contents: Json) -> Json:
-    """What the inventory must say, because its defaults would contradict the state."""
+def _derive_variables(contents: Json) -> Json:
+    """Return the inventory variables whose defaults would contradict the restored state."""
     variables: Json = {}
     if contents["DataPathPort"] not in (0, DEFAULT_PORT):
         variables["swarm_cluster_settings"] = {"data_path_port": contents["DataPathPort"]}
@@ -150,7 +161,7 @@ def _variables(contents: Json) -> Json:
     return variables
 
 
-def _host_lines(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
+def _describe_hosts(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
     for host in hosts:
         names = [node["Hostname"] for node in old if heirs[node["ID"]] is host]
         former = " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
@@ -158,24 +169,29 @@ def _host_lines(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, 
         yield f"{host['hostname']} ({host['address']}) becomes a {role}{former and f' in the place of {former}'}."
 
 
-def _volume_line(volume: Json) -> str:
+def _describe_volume(volume: Json) -> str:
     if volume["problem"]:
         return f"Volume {volume['name']} is NOT restored: {volume['problem']}. Its tasks keep waiting."
-    return f"Volume {volume['name']} gets {backup_text(volume)}."
+    return f"Volume {volume['name']} gets {describe_backup(volume)}."
 
 
 def _describe_sets(volumes: Sequence[Json], allow_mix: bool) -> Iterator[str]:
     for volume in volumes:
         yield from (f"Warning: volume {volume['Name']}: {text}." for text in volume.get("Warnings", ()))
         if allow_mix and (volume.get("Mix") or volume.get("Note")):
-            yield f"Warning: volume {volume['Name']} and those that are saved with it get data of different times."
+            yield (
+                f"Warning: volume {volume['Name']} and the volumes that are backed up with it get data of "
+                f"different times."
+            )
         elif volume.get("Note"):
             yield f"Warning: volume {volume['Name']}: {advise_skipped(volume['Note'])}."
 
 
 def unknown_lines(names: Sequence[str]) -> list[str]:
-    """About volumes that only the repository knows. Their passwords are not in the state, so nothing can read them.
-    They are no refusal, because the repository of a removed volume stays for ever."""
+    """Return lines about volumes that exist only in the repository.
+
+    Their passwords are not in the state, so they cannot be read. They do not block the restore, because the repository
+    of a removed volume is never deleted."""
     if not names:
         return []
     name = names[0] if len(names) == 1 else "VOLUME"
@@ -183,14 +199,14 @@ def unknown_lines(names: Sequence[str]) -> list[str]:
         *(f"Volume {it} is NOT restored: it has backups, but was created after the state backup or removed before it."
           for it in names),
         "  A deployment starts such a volume EMPTY. To get its data back, deploy with its former backup password, and "
-        "run these before clients write to it:",
+        "run these commands before clients write to it:",
         f"    {verb(f'volume backup {name}')} and {verb('offsite sync')}, if its repository is cluster",
         f"    {verb(f'volume backups {name}')}",
-        f"    {verb(f'volume restore {name} ID')}, with the newest one that is noted as earlier data",
+        f"    {verb(f'volume restore {name} ID')}, with the newest backup that is marked as earlier data",
     ]  # fmt: skip
 
 
-def _unmanaged(contents: Json) -> list[tuple[str, list[str]]]:
+def _list_unmanaged_data(contents: Json) -> list[tuple[str, list[str]]]:
     return sorted(contents["Unmanaged"].items())
 
 
@@ -201,14 +217,14 @@ def _describe_access(contents: Json, now: float) -> Iterator[str]:
     for key in keys:
         grant = key["Grant"]
         rights = ", ".join([*grant.get("Stacks", ()), *grant.get("Allow", ())])
-        yield f"Access key {key['Name']} is let in, with the role {grant.get('Role', 'view')} for {rights}."
+        yield f"Access key {key['Name']} can log in, with the role {grant.get('Role', 'view')} for {rights}."
     if keys:
         yield f"  If you removed a key after the state backup, remove it again: {verb('access rm NAME')}"
     if contents["PageTokens"]:
-        yield f"These tokens of the web page are let in: {', '.join(contents['PageTokens'])}."
+        yield f"These tokens of the web page are valid: {', '.join(contents['PageTokens'])}."
 
 
-def _notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[str]:
+def _list_notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[str]:
     floating = {host["floating"].partition("/")[0] for host in hosts}
     for address in (it for it in contents["Floating"] if it.partition("/")[0] not in floating):
         yield f"The floating address {address} is not kept. To keep it, add {Action.ROUTER_ADDRESS(address)}"
@@ -217,42 +233,46 @@ def _notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[str]:
     for name in (it for it in contents["Names"] if 0 < it["NotAfter"] < now):
         yield f"The certificate of {name['Name']} has expired. See {verb('route ls')} afterwards for its renewal."
     for host in hosts:
-        for subnet in (it for it in contents["Subnets"] if _is_in(host["address"], it)):
+        for subnet in (it for it in contents["Subnets"] if _is_in_subnet(host["address"], it)):
             yield f"{host['hostname']} has an address in {subnet}, which a network of the cluster uses too."
     if contents["Autolock"]:
         yield f"Autolock stays on, with the key of the backup's time. {Action.DOCKER('swarm unlock-key')} shows it."
 
 
-def _is_in(address: str, subnet: str) -> bool:
+def _is_in_subnet(address: str, subnet: str) -> bool:
     return is_address(address) and ipaddress.ip_address(address) in ipaddress.ip_network(subnet, strict=False)
 
 
-def _ending(trial: bool) -> list[str]:
+def _list_final_warnings(trial: bool) -> list[str]:
     if trial:
         return [
             "This is a trial: the cluster writes to no repository outside of its hosts.",
-            "Its services and scheduled jobs DO run, with their real secrets. They can send mail and call others.",
+            "Its services and scheduled jobs DO run, with their real secrets. "
+            "They can send mail and call external services.",
         ]
     return ["All changes after each backup are lost. The old hosts must stay switched off."]
 
 
-def _alive(signs: list[str]) -> list[str]:
+def _explain_running_original(signs: list[str]) -> list[str]:
     advice = (
-        "A second cluster would mix its backups with those of the first. If that one is lost, switch its hosts off. "
-        f"To try a restore beside it, add {Action.TRIAL()}"
+        "A second cluster would mix its backups with those of the original. If the original is lost, "
+        "switch its hosts off. "
+        f"To test a restore while the original runs, add {Action.TRIAL()}"
     )
     return [*(f"the original cluster still runs: {sign}" for sign in signs), advice] if signs else []
 
 
-def _losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
+def _list_losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
     found = [f"volume {it['name']} cannot be restored: {it['problem']}" for it in volumes if it["problem"]]
-    found += [f"service {name} would start without its {' and '.join(data)}" for name, data in _unmanaged(contents)]
-    advice = f"To go on without this data, add {Action.ABANDON_VOLUMES()}. See {DISASTERS_PAGE}."
+    found += [
+        f"service {name} would start without its {' and '.join(data)}" for name, data in _list_unmanaged_data(contents)
+    ]
+    advice = f"To continue without this data, add {Action.ABANDON_VOLUMES()}. See {DISASTERS_PAGE}."
     return [*found, advice] if found else []
 
 
 def name_lines(found: Mapping[str, Sequence[str]], hosts: Sequence[Json]) -> list[str]:
-    """Which names must change in DNS. `found` has their present addresses."""
+    """Return a line for each name that must change in DNS. `found` has the names' current addresses."""
     routers = [host for host in hosts if host["router"]]
     floating = sorted({host["floating"].partition("/")[0] for host in routers} - {""})
     reached = [host["reached"] if is_address(host["reached"]) else host["address"] for host in routers]

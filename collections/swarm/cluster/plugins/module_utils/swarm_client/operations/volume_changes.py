@@ -44,7 +44,7 @@ class FailedArrival:
 
 @dataclass(frozen=True)
 class Volume:
-    """What the waits need of a managed volume. `hostname` is its owner's."""
+    """The fields of a managed volume that the waiting functions need. `hostname` is its owner's."""
 
     name: str
     state: str
@@ -86,27 +86,33 @@ def cancel_move(client: Client, name: str) -> Volume:
     return parse(Volume, client.delete(path_of(name, "move")))
 
 
-def _read(client: Client, name: str, action: str = "") -> Json:
+def _read_volume(client: Client, name: str, action: str = "") -> Json:
     """Read a route of the volume during a wait. The answer is empty once the volume is gone."""
-    path, remedy = path_of(name, action), f"the cluster goes on, see {verb(f'volume inspect {name}')}"
+    path, remedy = (
+        path_of(name, action),
+        f"the operation continues in the cluster, see {verb(f'volume inspect {name}')}",
+    )
     return read_patiently(lambda: client.find(path), remedy) or {}
 
 
-def _follow(client: Client, name: str, timeout: float) -> Iterator[tuple[float, Volume | None]]:
+def _poll_volume(client: Client, name: str, timeout: float) -> Iterator[tuple[float, Volume | None]]:
     for waited in poll(timeout, POLL):
-        found = _read(client, name)
+        found = _read_volume(client, name)
         yield waited, parse(Volume, found) if found else None
 
 
 def follow_move(client: Client, name: str, started: Move) -> Iterator[Move]:
     """Yield a move's progress until its commit. Raises ClientError if it fails."""
-    for _waited, volume in _follow(client, name, FOREVER):
+    for _waited, volume in _poll_volume(client, name, FOREVER):
         if volume is None or volume.move is None or volume.move.id != started.id:
             break
         yield volume.move
     last = volume.last_move if volume is not None else None
     if last is None or last.id != started.id:
-        raise ClientError("another change followed the move", remedy=f"see {verb(f'volume inspect {name}')}")
+        raise ClientError(
+            "the move's result is unknown, because the volume has changed again",
+            remedy=f"see {verb(f'volume inspect {name}')}",
+        )
     if last.error:
         raise ClientError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
 
@@ -114,7 +120,7 @@ def follow_move(client: Client, name: str, started: Move) -> Iterator[Move]:
 def await_arrival(client: Client, wanted: Volume, timeout: float = FOREVER) -> Volume:
     """Wait until the owner has installed this generation of the volume. Raises ClientError if it cannot."""
     name = wanted.name
-    for waited, volume in _follow(client, name, timeout):
+    for waited, volume in _poll_volume(client, name, timeout):
         if volume is None:
             raise ClientError(f"volume {name} was removed")
         if volume.state == "ready" and volume.generation == wanted.generation:
@@ -139,7 +145,7 @@ def await_group(client: Client, volume: Volume, timeout: float = FOREVER) -> lis
 
 def await_removal(client: Client, name: str, timeout: float) -> None:
     """Wait until the hosts have removed or released the volume. Raises ClientError."""
-    for _waited, volume in _follow(client, name, timeout):
+    for _waited, volume in _poll_volume(client, name, timeout):
         if volume is None or volume.state not in ("removing", "releasing"):
             return
         obstacle = volume.problem or f"it is {volume.state}"
@@ -155,11 +161,11 @@ def require_tasks(
     for waited in poll(timeout, POLL):
         outlooks: dict[str, str] = {}
         for name in names:
-            found = _read(client, name, "backups")
+            found = _read_volume(client, name, "backups")
             outlooks |= _read_outlooks(found) if "Waits" in found else _guess_outlooks(found, waited)
-        if failed := _select(outlooks, FAILED):
+        if failed := _select_reasons(outlooks, FAILED):
             raise ClientError(f"{done}, but {'; '.join(failed)}")
-        if not (starting := _select(outlooks, STARTING)):
+        if not (starting := _select_reasons(outlooks, STARTING)):
             if told and not outlooks:
                 tell("the tasks run")
             return list(outlooks)
@@ -180,10 +186,10 @@ def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple
             if volume["State"] in volumes.PASSING and not volume.get("Problem"):
                 outlooks[volumes.volume_status(volume)] = STARTING
             else:
-                outlooks |= _read_outlooks(_read(client, volume["Name"], "backups"))
+                outlooks |= _read_outlooks(_read_volume(client, volume["Name"], "backups"))
         if STARTING not in outlooks.values():
             break
-    return _select(outlooks, FAILED, STARTING), _select(outlooks, BLOCKED)
+    return _select_reasons(outlooks, FAILED, STARTING), _select_reasons(outlooks, BLOCKED)
 
 
 def _read_outlooks(backups: Json) -> dict[str, str]:
@@ -192,11 +198,11 @@ def _read_outlooks(backups: Json) -> dict[str, str]:
 
 
 def _guess_outlooks(backups: Json, waited: float) -> dict[str, str]:
-    """Do the same for a manager before 0.7, which tells only whether the tasks have their containers."""
+    """Estimate the outlooks for a manager before 0.7, which reports only whether the tasks have their containers."""
     if not (unstarted := backups.get("Unstarted")):
         return {}
     return {unstarted["Reason"]: FAILED if unstarted["Rejected"] and waited > REJECTED_FOR else STARTING}
 
 
-def _select(outlooks: Mapping[str, str], *wanted: str) -> list[str]:
+def _select_reasons(outlooks: Mapping[str, str], *wanted: str) -> list[str]:
     return [reason for reason, outlook in outlooks.items() if outlook in wanted]

@@ -1,4 +1,4 @@
-"""Proves that the newest backup of a volume works."""
+"""Runs a proof (restore test) of a volume's newest backup."""
 
 from __future__ import annotations
 
@@ -29,14 +29,16 @@ class Proof:
 
     @property
     def is_weak(self) -> bool:
-        """Whether it succeeded although nothing has checked the service's data."""
+        """Return whether it succeeded although nothing has checked the service's data."""
         return self.verdict in ("restored", "started")
 
 
 def has_backup(client: Client, name: str) -> bool:
     """Return whether the volume has a backup to prove. Raises ClientError."""
     if (health := client.find(path_of(name, "proof"))) is None:
-        raise ClientError("this host's agent is too old for proofs", remedy=f"upgrade it with {Action.UPGRADE()}")
+        raise ClientError(
+            "this host's agent is too old for proofs (restore tests)", remedy=f"upgrade it with {Action.UPGRADE()}"
+        )
     return bool(health["State"] != "none")
 
 
@@ -46,7 +48,7 @@ def start_proof(jobs: Jobs, name: str, node: str) -> Started:
 
 
 def await_proof(jobs: Jobs, name: str, run: str) -> Proof:
-    """Wait until a proof has ended, and tell each of its phases. Raises ClientError."""
+    """Wait until a proof has ended, and report each of its phases. Raises ClientError."""
     phase, remedy = "", f"see {verb(f'volume verify {name} --last')}"
     for _waited in poll(jobs.timeout, backup_jobs.POLL):
         health = read_patiently(lambda: jobs.client.get(path_of(name, "proof")), f"the proof may still run, {remedy}")

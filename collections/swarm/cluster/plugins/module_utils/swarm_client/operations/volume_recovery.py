@@ -19,7 +19,7 @@ LOST = ("unavailable", "missing")
 
 
 class Way(enum.Enum):
-    """How a lost volume gets data again."""
+    """How a lost volume is recovered."""
 
     ADOPT = "adopt"  # a running host has the data itself, which is newer than any backup
     RESTORE = "restore"
@@ -51,7 +51,7 @@ class LostVolume:
 
     @property
     def way(self) -> Way:
-        """A volume never starts empty while a repository that may have its backups fails to answer."""
+        """Return how to recover the volume. It never starts empty while a repository with its backups may be down."""
         if self.intact:
             return Way.ADOPT
         if self.search_failure or self.problem:
@@ -60,7 +60,7 @@ class LostVolume:
 
     @property
     def dump_volume(self) -> str:
-        """The second volume, which gets a backup that is a command's output; "" for other backups."""
+        """Return the second volume, which gets a backup that is a command's output; "" for other backups."""
         return f"{self.volume}-dump-{self.snapshot.short_id}" if self.snapshot and self.snapshot.dump else ""
 
     def find_obstacle(self, *, may_start_empty: bool) -> str:
@@ -71,12 +71,12 @@ class LostVolume:
 
 
 def advise_mix(mix: str) -> str:
-    """Return the leader's sentence about a mix, if there is one, with the way to accept it."""
+    """Add the option that accepts data of different times to the leader's message. An empty message stays empty."""
     return mix and f"{mix}; to accept that, add {Action.ALLOW_MIX()}"
 
 
 def advise_skipped(note: str) -> str:
-    """Return the leader's sentence about a skipped backup with the way to get that backup."""
+    """Add the option that restores a skipped backup to the leader's message."""
     return f"{note}; to give each volume its newest backup, add {Action.ALLOW_MIX()}"
 
 
@@ -150,4 +150,4 @@ def _check_still_lost(client: Client, lost: str, entry: LostVolume) -> None:
     """Raise ClientError unless the volume is as the user saw it. An owner that returns changes no generation."""
     present = next((it for it in read_plan(client, lost) if it.volume == entry.volume), None)
     if present is None or (present.generation, present.intact) != (entry.generation, entry.intact):
-        raise ClientError(f"volume {entry.volume} has changed meanwhile, so its data stays")
+        raise ClientError(f"volume {entry.volume} has changed meanwhile, so its data was not replaced")

@@ -42,7 +42,9 @@ def _resolve_term(jobs: Jobs, name: str, partners: Sequence[str], term: str) -> 
         if latest not in complete:
             with contextlib.suppress(ClientError):  # without a complete set, the leader names the mix
                 chosen = replace(own, snapshots=complete, elsewhere=()).choose(term, ignore)
-                jobs.tell(f"Warning: {latest} is skipped: a volume that is saved with {name} lacks that instant")
+                jobs.tell(
+                    f"Warning: {latest} is skipped: a volume that is backed up with {name} has no backup of that time"
+                )
                 return chosen.id
     return backup_lists.resolve_time(jobs, name, term)
 
@@ -71,5 +73,5 @@ def refuse_mix(client: Client, names: Sequence[str]) -> None:
     """Raise ClientError if one of these volumes was restored without those that are saved with it."""
     for name in names:
         if mix := (client.find(volumes.path_of(name, "backups")) or {}).get("Mix"):
-            remedy = "give all of them data of one time, or run `swarm start --allow-mix`"
+            remedy = "restore all of these volumes to the same time, or run `swarm start --allow-mix`"
             raise ClientError(f"{mix}, so nothing was started", remedy=remedy)

@@ -23,7 +23,7 @@ START_WITHIN = 15 * 60.0
 
 @dataclass(frozen=True)
 class Backup:
-    """`dump`: it is the output of a command. `hostname`: only that host's disk has it."""
+    """One backup. With `dump`, it is the output of a command. With `hostname`, it is only on that host's disk."""
 
     id: str
     time: str = ""
@@ -41,7 +41,7 @@ class Backup:
 
     @property
     def age(self) -> int:
-        """Seconds since it was made."""
+        """Return the backup's age in seconds."""
         return max(int(time.time() - parse_stamp(self.time)), 0)
 
     def __str__(self) -> str:
@@ -76,7 +76,7 @@ class JobFailed(ClientError):
 
 @dataclass(frozen=True)
 class Jobs:
-    """`timeout` limits each wait; the cluster limits a job that runs. All methods raise ClientError."""
+    """Runs backup jobs. `timeout` limits each wait, but not the job itself. All methods raise ClientError."""
 
     client: Client
     timeout: float = FOREVER
@@ -101,7 +101,7 @@ class Jobs:
         raise ClientError(f"the job of volume {name} has not begun after {self.timeout:g} s: {obstacle}")
 
     def await_outcome(self, name: str, job: str) -> Outcome:
-        """Wait until a job has ended, and tell each of its steps."""
+        """Wait until a job has ended, and report each of its steps."""
         step, remedy = "", f"see {verb(f'volume backups {name}')}"
         for _waited in poll(self.timeout, POLL):
             found = read_patiently(
@@ -117,7 +117,7 @@ class Jobs:
                 step = running["Step"]
                 self.tell(f"{name}: {step}")
         late = f"the job of volume {name} has not ended after {self.timeout:g} s"
-        raise ClientError(f"{late}; the cluster goes on, last seen: {step or 'it has started'}")
+        raise ClientError(f"{late}; it continues in the cluster, last seen: {step or 'it has started'}")
 
     def run(self, name: str, action: str, request: Json) -> Started:
         """Start a job, and wait for its success. Raises JobFailed."""
@@ -139,7 +139,7 @@ class Jobs:
 
 @dataclass(frozen=True)
 class RestorePlan:
-    """The user's consent must name the `generation`."""
+    """What a restore would do. The user's consent must name the `generation`."""
 
     snapshot: Backup
     hostname: str

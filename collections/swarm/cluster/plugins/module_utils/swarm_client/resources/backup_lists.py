@@ -36,7 +36,7 @@ class BackupList:
 
     @property
     def by_job(self) -> dict[str, Backup]:
-        """The volumes that were saved at one instant share a job."""
+        """Return the backups by job id. Volumes that were backed up at the same instant share a job."""
         return {backup.json["Job"]: backup for backup in reversed(self.backups)}
 
     def choose(self, term: str, tell: Tell) -> Backup:
@@ -44,7 +44,7 @@ class BackupList:
         until, term = read_time(term), backup_choice.read_id(term)
         try:
             if until is None and not (term or self.newest):
-                raise ValueError("there is no backup of its present data")
+                raise ValueError("there is no backup of its current data")
             if until is None:
                 for text in () if term else self.skipped:
                     tell(f"Warning: volume {self.volume}: {text}")
@@ -115,7 +115,10 @@ def choose_together(lists: Sequence[BackupList], term: str, tell: Tell) -> dict[
         partners = [it for it in lists if it.volume in chosen and it.by_job.keys() & other.by_job.keys()]
         wanted = chosen[partners[0].volume] if partners else max(earlier, key=lambda it: it.time)
         if not partners:
-            tell(f"Warning: {other.volume} is not saved together with {first.volume}, so their times differ")
+            tell(
+                f"Warning: {other.volume} is not backed up together with {first.volume}, "
+                f"so their backups have different times"
+            )
         if wanted.json["Job"] in other.by_job:
             chosen[other.volume] = other.by_job[wanted.json["Job"]]
         elif other.health.get("Failed") or any(it.time > wanted.time for it in other.backups):

@@ -20,7 +20,7 @@ _LABELS = {NODE_LABEL: "Spec.Labels", ENGINE_LABEL: "Description.Engine.Labels"}
 
 
 def meets(node: dict[str, Any], constraints: Iterable[str]) -> bool:
-    """Whether a node, as the API returns it, meets all constraints. None meets a malformed one."""
+    """Return whether a node of the API meets all constraints. No node meets a malformed constraint."""
     rules = parsed(tuple(constraints))
     return rules is not None and all(rule.accepts(_read_value(node, rule.key)) for rule in rules)
 

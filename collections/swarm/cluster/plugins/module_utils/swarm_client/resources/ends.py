@@ -17,7 +17,7 @@ def read_causes(client: Client, stack: str) -> dict[str, str]:
     try:
         return dict(client.get("/swarm-agent/v1/ends", stack=stack))
     except ApiError as error:
-        if error.status not in (403, 404):  # an older agent refuses a key each call that it does not know
+        if error.status not in (403, 404):  # an older agent rejects unknown calls from an access key
             raise
         return {}
 

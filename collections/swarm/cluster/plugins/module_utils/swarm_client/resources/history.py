@@ -17,12 +17,12 @@ _RECORDED = ("User", "Commit", "Restores", "Source", "Lineage", "Inputs")
 
 
 def read_history(client: Client, stack: str, level: int) -> list[Json]:
-    """Oldest first."""
+    """Return a stack's deployments, oldest first."""
     return list(client.get(PATH, stack=stack)) if level >= LEVEL else []
 
 
 def services_in(client: Client, entry: Json) -> dict[str, Json]:
-    """The services of a kept deployment, by name."""
+    """Return the services of a kept deployment, by name."""
     return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry['ID']}/services")}
 
 
@@ -32,13 +32,13 @@ def forget(client: Client, stack: str) -> None:
 
 
 def kept_image_ids(client: Client, stack: str) -> set[str]:
-    """The images that a rollback may need."""
+    """Return the images that a rollback may need."""
     entries = read_history(client, stack, volumes.level_of(client))
     return {image.partition("@")[2] for entry in entries for image in entry["Images"]} - {""}
 
 
 class Recorder:
-    """Records one deployment. `origin` has the fields of its beginning. A fault only adds a warning."""
+    """Records one deployment. `origin` has the initial fields of its entry. An error only adds a warning."""
 
     def __init__(
         self, client: Client, stack: str, origin: Json, warnings: list[str], earlier: Sequence[Json] = ()
@@ -48,30 +48,30 @@ class Recorder:
         self._earlier = {entry["ID"] for entry in earlier}
 
     def begin(self) -> None:
-        """Call it before each change. A run without changes is no deployment."""
+        """Create the history entry if it is missing. Call this before each change; a run without changes gets none."""
         if self._entry is None:
             self._entry = {}
-            with self._lenient():
+            with self._warn_on_error():
                 if volumes.level_of(self._client) >= LEVEL:
                     known = {key: self._origin[key] for key in _RECORDED if self._origin.get(key)}
                     self._entry = write_once(
                         lambda: self._client.post(PATH, {**known, "Stack": self._stack}),
-                        lambda: self._find_own("running"),
+                        lambda: self._find_own_entry("running"),
                     )
 
-    def _find_own(self, result: str) -> Json | None:
+    def _find_own_entry(self, result: str) -> Json | None:
         """Return this deployment's entry if it has this result. Under the lock, only the agent adds another entry,
         for a stack without a history, and that has no user."""
         new = [entry for entry in self._client.get(PATH, stack=self._stack) if entry["ID"] not in self._earlier]
         return next((entry for entry in new[-1:] if entry["User"] and entry["Result"] == result), None)
 
     def resume(self, entries: list[Json]) -> None:
-        """After a failure or an interruption, even a run without changes has news."""
+        """Begin an entry if the last deployment failed or was interrupted, even if this run changes nothing."""
         if entries and not entries[-1]["Kept"]:
             self.begin()
 
     def note_backup(self, volume: str, job: str, before: str) -> None:
-        """Enter a backup that runs or has ended."""
+        """Record a running or finished backup in the history entry."""
         try:
             if self._entry:
                 path = f"{PATH}/{self._entry['ID']}/backups"
@@ -91,12 +91,14 @@ class Recorder:
             raise
         finally:
             if self._entry:
-                with self._lenient():
+                with self._warn_on_error():
                     path = f"{PATH}/{self._entry['ID']}/end"
-                    write_once(lambda: self._client.post(path, {"Result": result}), lambda: self._find_own(result))
+                    write_once(
+                        lambda: self._client.post(path, {"Result": result}), lambda: self._find_own_entry(result)
+                    )
 
     @contextlib.contextmanager
-    def _lenient(self) -> Iterator[None]:
+    def _warn_on_error(self) -> Iterator[None]:
         try:
             yield
         except ClientError as error:
@@ -106,5 +108,5 @@ class Recorder:
 
 
 def success_of(waited: bool) -> str:
-    """The result of a deployment without an error."""
+    """Return the result of a deployment without an error."""
     return "succeeded" if waited else "submitted"

@@ -46,7 +46,7 @@ def is_under_way(image: Json) -> bool:
 def await_copies(
     client: Client, timeout: float, is_busy: Callable[[Json], bool] = is_under_way, **query: str
 ) -> list[Json]:
-    """Return the needed images that no registry has, as soon as none is busy or the time is over."""
+    """Return the needed images that no registry has, as soon as none is busy or at the timeout."""
     for _waited in poll(timeout):
         images = list(client.get(f"{PATH}/copies", **query))
         if not any(map(is_busy, images)):

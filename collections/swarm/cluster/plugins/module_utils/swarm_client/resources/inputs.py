@@ -30,7 +30,7 @@ _ENV_NAME = re.compile(r"\.env([._-].*)?|.*\.env")
 
 
 def is_env_name(path: str) -> bool:
-    """Whether a file has a name such as .env, .env.production or app.env."""
+    """Return whether a file has a name such as .env, .env.production or app.env."""
     return bool(_ENV_NAME.fullmatch(os.path.basename(path)))
 
 
@@ -55,12 +55,12 @@ def name_setting(part: str, service: str, path: str) -> str:
 
 
 def name_choice(variable: str, path: str) -> str:
-    """Return the name of the fact that a variable is in the path of a file."""
+    """Return the name of the input for a variable that is used in a file's path."""
     return f"the choice of {path} by {variable}"
 
 
 def is_choice(name: str, variable: str = "") -> bool:
-    """Whether `name_choice` has given a name, for this variable or for any."""
+    """Return whether a name comes from `name_choice`, for this variable or for any."""
     return name.startswith("the choice of ") and variable in ("", name.rpartition(" by ")[2])
 
 
@@ -75,5 +75,5 @@ def split_entry(name: str) -> tuple[str, str]:
 
 
 def is_variable(name: str) -> bool:
-    """Whether the cluster can store an input."""
+    """Return whether the cluster can store an input."""
     return not name.startswith("the ")

@@ -17,7 +17,7 @@ _JOBS = "/swarm-agent/v1/jobs"
 
 
 def is_job(service: Json) -> bool:
-    """Whether a service has runs. The job behind a one-off command has none."""
+    """Return whether a service is a job with recorded runs. The job of a one-off command is not."""
     is_command = "swarm.run.of" in (read(service, "Spec.Labels") or {})
     return not is_command and any(mode.endswith("Job") for mode in service["Spec"]["Mode"])
 
@@ -25,7 +25,9 @@ def is_job(service: Json) -> bool:
 def require_level(client: Client) -> None:
     """Refuse a cluster that records no runs."""
     if level_of(client) < LEVEL:
-        raise ClientError("the runs of jobs need release 0.8 on all hosts", remedy=f"upgrade with {Action.UPGRADE()}")
+        raise ClientError(
+            "listing and starting job runs needs release 0.8 on all hosts", remedy=f"upgrade with {Action.UPGRADE()}"
+        )
 
 
 def read_runs(client: Client, name: str) -> Json:
@@ -49,7 +51,7 @@ def await_run(client: Client, name: str, number: int, timeout: float = FOREVER, 
     """Return a run when it has ended. If its restart policy never gives up, return it after its first failure."""
     told = ""
     for _waited in poll(timeout, 0.5):
-        job = read_patiently(lambda: read_runs(client, name), "the run goes on")
+        job = read_patiently(lambda: read_runs(client, name), "the run continues")
         run: Json | None = next((it for it in job["Runs"] if it["Number"] == number), None)
         if run is None:
             raise ClientError(f"run {number} of {name} was replaced by a later one")
@@ -58,7 +60,7 @@ def await_run(client: Client, name: str, number: int, timeout: float = FOREVER, 
         if run["Text"] not in ("", told):
             told = run["Text"]
             tell(f"An attempt {told}" if run["Result"] == "retrying" else f"Waiting: {told}")
-    raise ClientError(f"run {number} of {name} has not ended after {timeout:g} s; it goes on")
+    raise ClientError(f"run {number} of {name} has not ended after {timeout:g} s; it continues")
 
 
 def require_success(name: str, run: Json) -> None:
@@ -68,5 +70,5 @@ def require_success(name: str, run: Json) -> None:
     where = f" on {run['Host']}" if run["Host"] else ""
     cause = f"run {run['Number']} of {name}{where} {run['Text']}"
     if run["Result"] == "retrying":
-        cause += "; the cluster retries it without end, unless deploy.restart_policy has max_attempts"
+        cause += "; the cluster retries it forever, unless deploy.restart_policy has max_attempts"
     raise ClientError(cause, remedy=run["Remedy"])

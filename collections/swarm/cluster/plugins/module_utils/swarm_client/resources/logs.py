@@ -64,13 +64,13 @@ def _decode_lines(pieces: Iterable[bytes]) -> Iterator[Json]:
         try:
             entries = json.loads(b"[%s]" % b",".join(filter(None, whole)))
         except ValueError:
-            raise ClientError("a host has sent a line of its logs that is no JSON") from None
+            raise ClientError("a host has sent a log line that is not valid JSON") from None
         yield from entries
 
 
 @dataclass
 class LastLines:
-    """The texts of each task that has any, and why others may be missing."""
+    """The last log lines by task id, and notices about missing lines."""
 
     by_task: dict[str, list[str]] = field(default_factory=dict)
     notices: list[str] = field(default_factory=list)
@@ -91,7 +91,9 @@ def read_last_lines(client: Client, stack: str, task_ids: Sequence[str], count: 
         is_complete = found.by_task.keys() >= set(task_ids)
         found.notices += [] if is_complete else [notice.text for notice in search.notices]
         for task_id in search.unkept if not search.notices else ():
-            found.notices.append(f"hosts keep only the log driver json-file; try `swarm logs --task {task_id[:12]}`")
+            found.notices.append(
+                f"hosts keep logs only for the log driver json-file; try `swarm logs --task {task_id[:12]}`"
+            )
     return found
 
 

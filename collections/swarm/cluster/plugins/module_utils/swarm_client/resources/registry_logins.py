@@ -51,10 +51,10 @@ def registry_of(image: str) -> str:
     """Return the registry that an image name refers to."""
     first, slash, _rest = image.partition("/")
     is_host = slash and ("." in first or ":" in first or first == "localhost" or first != first.lower())
-    return host_of(first) if is_host else HUB
+    return normalize_registry(first) if is_host else HUB
 
 
-def host_of(server: str) -> str:
+def normalize_registry(server: str) -> str:
     """Reduce a registry's name or URL to HOST[:PORT]."""
     host = server.split("://")[-1].partition("/")[0].lower()
     return HUB if host in ("index.docker.io", "registry-1.docker.io", "registry.hub.docker.com") else host
@@ -62,7 +62,7 @@ def host_of(server: str) -> str:
 
 def header_of(login: Login) -> str:
     """Encode a login as the value of X-Registry-Auth."""
-    registry = host_of(login["registry"])
+    registry = normalize_registry(login["registry"])
     fields = {
         "username": login.get("username"),
         "password": login.get("password"),
@@ -72,14 +72,14 @@ def header_of(login: Login) -> str:
     return base64.urlsafe_b64encode(json.dumps({k: v for k, v in fields.items() if v}).encode()).decode()
 
 
-def docker_folder() -> str:
+def find_docker_folder() -> str:
     """Return the folder of the docker CLI's configuration."""
     return os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
 
 
-def docker_config() -> dict[str, Any]:
+def read_docker_config() -> dict[str, Any]:
     """Read the docker CLI's config.json. Raises LoginError."""
-    path = os.path.join(docker_folder(), "config.json")
+    path = os.path.join(find_docker_folder(), "config.json")
     try:
         with open(path, encoding="utf-8-sig") as file:
             config = json.loads(file.read().strip() or "{}")
@@ -92,20 +92,22 @@ def docker_config() -> dict[str, Any]:
     return config
 
 
-def docker_login(registry: str) -> Login | None:
+def read_docker_login(registry: str) -> Login | None:
     """Return what `docker login` stored for a registry, or None. Raises LoginError."""
-    config = docker_config()
-    helpers = {host_of(server): name for server, name in (config.get("credHelpers") or {}).items()}
+    config = read_docker_config()
+    helpers = {normalize_registry(server): name for server, name in (config.get("credHelpers") or {}).items()}
     helper = helpers.get(registry, config.get("credsStore"))
     if helper:
         return _ask_helper(helper, registry)
     for server, entry in (config.get("auths") or {}).items():
-        if host_of(server) == registry and (entry.get("auth") or entry.get("identitytoken") or entry.get("password")):
-            return _stored_login(registry, entry)
+        if normalize_registry(server) == registry and (
+            entry.get("auth") or entry.get("identitytoken") or entry.get("password")
+        ):
+            return _decode_stored_login(registry, entry)
     return None
 
 
-def _stored_login(registry: str, entry: Mapping[str, str]) -> Login:
+def _decode_stored_login(registry: str, entry: Mapping[str, str]) -> Login:
     username, password = entry.get("username"), entry.get("password")
     if entry.get("auth"):
         try:
@@ -151,10 +153,12 @@ class Logins:
     def __init__(self, params: Mapping[str, Any], warnings: list[str]) -> None:
         self._warnings = warnings
         self._use_docker = bool(params.get("with_registry_auth"))
-        self._headers = {host_of(login["registry"]): header_of(login) for login in params.get("registry_auth") or []}
+        self._headers = {
+            normalize_registry(login["registry"]): header_of(login) for login in params.get("registry_auth") or []
+        }
         self._declared = set(self._headers)
         self._controller = {
-            host_of(json.loads(base64.urlsafe_b64decode(header))["serveraddress"]): header
+            normalize_registry(json.loads(base64.urlsafe_b64decode(header))["serveraddress"]): header
             for header in params.get("controller_logins") or []
         }
         self._labels: dict[tuple[str, str], str] = {}
@@ -163,16 +167,16 @@ class Logins:
         """Return X-Registry-Auth for an image, or "" if there are no credentials for its registry."""
         registry = registry_of(image)
         if registry not in self._headers:
-            self._headers[registry] = self._logged_in(registry) if self._use_docker else ""
+            self._headers[registry] = self._read_login_header(registry) if self._use_docker else ""
         return self._headers[registry]
 
     def is_declared(self, image: str) -> bool:
         """Return whether `registry_auth` names the login for an image. Any other login was found on a machine."""
         return registry_of(image) in self._declared
 
-    def _logged_in(self, registry: str) -> str:
+    def _read_login_header(self, registry: str) -> str:
         try:
-            login = docker_login(registry)
+            login = read_docker_login(registry)
         except LoginError as error:
             self._warnings.append(f"a Docker login for {registry} is not used: {error}")
             login = None

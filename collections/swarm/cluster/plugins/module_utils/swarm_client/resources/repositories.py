@@ -1,4 +1,4 @@
-"""Tells whether a project is the one that a stack was deployed from. No I/O.
+"""Checks whether a project is the one that a stack was deployed from. No I/O.
 
 A *source* has the `Remote` of a git repository in one spelling, its first commits as `Roots`, and the project's `Path`
 in it. A shallow clone has no roots, and a project outside of git has neither. Projects that began as clones of one
@@ -19,29 +19,29 @@ _PROTOCOL_PARTS = re.compile(r"^(v3|scm)/|(?<=/)_git/")  # Azure DevOps and Bitb
 
 
 def commit_of(entry: Json) -> str:
-    """The commit of an origin or an entry of the history, whatever was changed or left out; "" if it has none."""
+    """Return the commit of an origin or a history entry, without "-dirty" and the list of services; "" if none."""
     return str(entry.get("Commit", "")).partition(_ONLY)[0].strip().removesuffix("-dirty")
 
 
 def limited_to(origin: Json, services: list[str]) -> Json:
-    """The origin of a deployment of only these services, if there are any. The others may run another commit."""
+    """Mark the origin as a deployment of only these services, if any. Other services may run another commit."""
     commit = f"{origin.get('Commit', '')} {_ONLY}{', '.join(services)})".strip()
     return {**origin, "Commit": commit} if services else origin
 
 
 def is_partial(entry: Json) -> bool:
-    """Whether an origin or an entry is about only some services."""
+    """Return whether an origin or an entry is about only some services."""
     return _ONLY in entry.get("Commit", "")
 
 
 def has_deployed(entry: Json, service: str) -> bool:
-    """Whether an entry has this service as the files describe it, and not as it happened to be then."""
+    """Return whether an entry deployed this service from the files, and did not just record its existing spec."""
     named = str(entry.get("Commit", "")).partition(_ONLY)[2]
     return not named.endswith(")") or service in named[:-1].split(", ")  # the cluster cuts a long list off
 
 
 def remote_of(url: str) -> str:
-    """HOST/PATH without the protocol, the port and the login, which may be a token. It is "" for a local path."""
+    """Return HOST/PATH without the protocol, the port and the login, which may be a token; "" for a local path."""
     found = _URL.fullmatch(url.lower()) or _SCP.fullmatch(url.lower())
     if not found or not found["host"]:
         return ""
@@ -50,17 +50,17 @@ def remote_of(url: str) -> str:
 
 
 def is_known(source: Json) -> bool:
-    """Whether it can be told from other sources."""
+    """Return whether the source has a remote or root commits that identify it."""
     return bool(source.get("Remote") or source.get("Roots"))
 
 
 def remembered(entries: list[Json]) -> Json:
-    """The source in a stack's history; {} if it has none."""
+    """Return the source in a stack's history; {} if it has none."""
     return dict(entries[-1].get("Source") or {}) if entries else {}
 
 
 def is_same(origin: Json, entries: list[Json]) -> bool:
-    """Whether the stack with this history belongs to the origin's project. Without a known source, it does."""
+    """Return whether the stack with this history belongs to the origin's project. Without a known source, it does."""
     ours, theirs = origin.get("Source") or {}, remembered(entries)
     if not is_known(theirs):
         return True
@@ -76,7 +76,7 @@ def is_same(origin: Json, entries: list[Json]) -> bool:
 
 
 def _is_same_remote(one: str, other: str, is_related: bool) -> bool:
-    """A host has several names. An ssh configuration may call github.com "work" or "github.com-work"."""
+    """Return whether two remotes name one repository. An ssh alias of github.com may be "work" or "github.com-work"."""
     (host, path), (other_host, other_path) = sorted(it.partition("/")[::2] for it in (one, other))
     is_alias = ("." in host) != ("." in other_host) or other_host.startswith(f"{host}-")
     is_same_path = _PROTOCOL_PARTS.sub("", path) == _PROTOCOL_PARTS.sub("", other_path)
@@ -84,7 +84,7 @@ def _is_same_remote(one: str, other: str, is_related: bool) -> bool:
 
 
 def to_remember(origin: Json, entries: list[Json]) -> Json:
-    """The source for the next entry. Another clone of the same project only adds what the stack does not know."""
+    """Return the source for the next entry. Another clone of the same project only fills in missing fields."""
     ours, theirs = origin.get("Source") or {"Remote": "", "Roots": [], "Path": ""}, remembered(entries)
     if is_known(theirs) and (origin.get("GitError") or is_same(origin, entries)):
         return {key: theirs[key] or ours[key] for key in theirs}
@@ -92,24 +92,24 @@ def to_remember(origin: Json, entries: list[Json]) -> Json:
 
 
 def mismatch(stack: str, origin: Json, entries: list[Json]) -> str:
-    """Says why the stack is another project's; "" if it is not."""
+    """Return why the stack belongs to another project, or ""."""
     if is_same(origin, entries):
         return ""
-    ours, theirs = _described(origin.get("Source") or {}), _described(remembered(entries))
+    ours, theirs = _describe_source(origin.get("Source") or {}), _describe_source(remembered(entries))
     if error := origin.get("GitError"):
         return f"stack {stack} was deployed from {theirs}, but these files may come from elsewhere, because {error}"
     return f"stack {stack} was deployed from {theirs}, but these files come from {ours}"
 
 
 def unknown_commit(origin: Json, entries: list[Json]) -> str:
-    """The last commit of a history that has no source yet, if a full clone descends from none of its commits."""
+    """Return the last commit of a history that has no source yet, if a full clone descends from none of its commits."""
     commits = [commit_of(entry) for entry in entries if commit_of(entry)]
     if is_known(remembered(entries)) or not (origin.get("Source") or {}).get("Roots"):
         return ""
     return commits[-1] if commits and set(commits).isdisjoint(origin["Ancestors"]) else ""
 
 
-def _described(source: Json) -> str:
+def _describe_source(source: Json) -> str:
     if not is_known(source):
         return "no git repository with a commit or a remote"
     repository = source["Remote"] or f"the repository that begins with commit {source['Roots'][0]}"

@@ -1,4 +1,4 @@
-"""What the managers know about routers and routes."""
+"""Reads routers and routes from a manager."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ ELECTION = 3  # seconds after which a router that hears no holder has taken a fl
 
 
 def split_label(name: str) -> tuple[str, str]:
-    """The further route that a label belongs to, or "", and the label's name without that route."""
+    """Return the name of the additional route that a label belongs to, or "", and the label without that name."""
     found = re.fullmatch(r"swarm\.http\.routes\.([^.]+)\.(.+)", name)
     return (found[1], f"swarm.http.{found[2]}") if found else ("", name)
 
 
 def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
-    """The names and paths that a service's labels ask for."""
+    """Return the host names and paths that a service's labels request."""
     routes: dict[str, dict[str, str]] = {}
     for name, text in labels.items():
         route, label = split_label(name)
@@ -35,7 +35,7 @@ def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
 
 
 def route_list(client: Client) -> Json:
-    """The cluster's Routes and Routers. An agent of an earlier release has none."""
+    """Return the cluster's Routes and Routers. An agent of an earlier release has none."""
     return dict(client.find("/swarm-agent/v1/routes") or {"Routes": [], "Routers": []})
 
 
@@ -48,13 +48,13 @@ def routers_of(client: Client, nodes: list[Json]) -> list[Json]:
 
 
 def router_problem(router: Json) -> str:
-    """Why a router does not serve the latest routes; "" if it does."""
+    """Return why a router does not serve the latest routes; "" if it does."""
     reason = f": {router['error']}" if router["error"] else ""
     return "" if router["state"] == "ready" else f"the router on {router['hostname']} is {router['state']}{reason}"
 
 
-def floating_problems(client: Client, addresses: list[str]) -> list[str]:
-    """Why these floating addresses do not have one holder each. A good answer must last for an election."""
+def find_floating_problems(client: Client, addresses: list[str]) -> list[str]:
+    """Return why these floating addresses do not have one holder each. A good result is rechecked after ELECTION."""
     for pause in (0, ELECTION) if addresses else ():
         time.sleep(pause)
         known = {one["Address"]: one["Problem"] for one in route_list(client).get("Floating", ())}

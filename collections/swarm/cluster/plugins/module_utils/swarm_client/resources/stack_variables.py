@@ -19,7 +19,7 @@ _SHORTEST = 6  # characters; many variables share a value such as "false" by cha
 
 @dataclass(frozen=True)
 class Stored:
-    """`files` are the env files that it was imported from, relative to the project's folder."""
+    """A stored variable. `files` are the env files that it was imported from, relative to the project's folder."""
 
     value: str = field(repr=False)
     files: Sequence[str] = ()
@@ -28,18 +28,18 @@ class Stored:
 Variables = Mapping[str, Stored]
 
 
-def _listed(client: Client, path: str) -> list[Json]:
+def _read_list(client: Client, path: str) -> list[Json]:
     return list(client.find(path) or ())  # agents before 0.7 keep none
 
 
 def list_variables(client: Client, stack: str = "") -> list[Json]:
-    """The variables of a stack, or of all stacks, without their values."""
-    return _listed(client, f"{PATH}/{stack}" if stack else PATH)
+    """Return the variables of a stack, or of all stacks, without their values."""
+    return _read_list(client, f"{PATH}/{stack}" if stack else PATH)
 
 
 def read_variables(client: Client, stack: str) -> dict[str, Stored]:
-    """A stack's variables by name."""
-    return {it["Name"]: Stored(it["Data"], it["Files"]) for it in _listed(client, f"{PATH}/{stack}/values")}
+    """Return a stack's variables by name."""
+    return {it["Name"]: Stored(it["Data"], it["Files"]) for it in _read_list(client, f"{PATH}/{stack}/values")}
 
 
 class VariablesChanged(ClientError):
@@ -47,14 +47,14 @@ class VariablesChanged(ClientError):
 
 
 def digest_of(variables: Variables) -> str:
-    """It changes with each name, value and file."""
+    """Return a digest of all names, values and files."""
     entries = sorted((name, it.value, list(it.files)) for name, it in variables.items())
     return hashlib.sha256(json.dumps(entries).encode()).hexdigest()
 
 
 @dataclass(frozen=True)
 class Changes:
-    """`emptied` and `contested` are the changes that need the user's word."""
+    """Planned changes of variables. `emptied` and `contested` need the user's consent."""
 
     written: dict[str, Stored] = field(default_factory=dict)
     added: Sequence[str] = ()
@@ -64,7 +64,7 @@ class Changes:
     warnings: Sequence[str] = ()
 
     def require_consent(self, allow_empty: bool, force: bool) -> None:
-        """Raises ClientError."""
+        """Raise ClientError if a change needs an option that the user has not given."""
         refusals = []
         if self.emptied and not allow_empty:
             refusals.append(
@@ -73,15 +73,16 @@ class Changes:
             )
         if self.contested and not force:
             refusals.append(
-                f"another file has given {', '.join(self.contested)} another value, and a stack has one value for each "
-                f"name. Rename it in one file, or replace the value with --force (force in Ansible)."
+                f"{', '.join(self.contested)} was imported from another file with a different value, "
+                f"and a stack has one value for each "
+                f"name. Rename the variable in one file, or replace the value with --force (force in Ansible)."
             )
         if refusals:
             raise ClientError("\n".join([*refusals, "nothing was changed"]))
 
 
 def plan_changes(present: Variables, wanted: Variables, removed: Iterable[str] = ()) -> Changes:
-    """A variable keeps the files that it has. No I/O."""
+    """Return the changes that store `wanted` and delete `removed`. A variable keeps its earlier files. No I/O."""
     written, emptied, contested = {}, [], []
     for name, new in sorted(wanted.items()):
         old = present.get(name)
@@ -98,16 +99,21 @@ def plan_changes(present: Variables, wanted: Variables, removed: Iterable[str] =
     added = [name for name in written if name not in present]
     gone = sorted(present.keys() & set(removed))
     future = {name: it for name, it in {**present, **written}.items() if name not in gone}
-    return Changes(written, added, gone, emptied, contested, list(_left_behind(present, future)))
+    return Changes(written, added, gone, emptied, contested, list(_warn_of_stale_values(present, future)))
 
 
-def _left_behind(present: Variables, future: Variables) -> Iterator[str]:
-    """A stored value follows no other, so a URL keeps the old password."""
+def _warn_of_stale_values(present: Variables, future: Variables) -> Iterator[str]:
+    """Yield a warning if another variable still contains a changed value, such as a password in a URL.
+
+    Variables inside a stored value are expanded only once, at import."""
     for name, old in present.items():
         if len(old.value) < _SHORTEST or future.get(name, old).value == old.value:
             continue
         if others := sorted(other for other, it in future.items() if other != name and old.value in it.value):
-            yield f"the former value of {name} is still in {', '.join(others)}; set each one that must follow it"
+            yield (
+                f"the former value of {name} is still in {', '.join(others)}; "
+                f"update these variables too if they need the new value"
+            )
 
 
 def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_run: bool = False) -> None:
@@ -126,10 +132,10 @@ def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_r
 
 
 def encoded(value: Json) -> str:
-    """Make one text of it, for a module's no_log option. Ansible then masks that text, and not each of its words."""
+    """Encode a value as one string for a module's no_log option, so that Ansible does not mask each word of it."""
     return base64.b64encode(json.dumps(value).encode()).decode()
 
 
 def decoded(text: str) -> Json:
-    """The reverse of `encoded`."""
+    """Decode the value of a module's no_log option."""
     return dict(json.loads(base64.b64decode(text)))

@@ -37,7 +37,7 @@ class Record:
 
     @property
     def has_value(self) -> bool:
-        """Tell whether the cluster keeps an earlier value."""
+        """Return whether the cluster keeps an earlier value."""
         return self.action != "added" and not self.purged
 
     def summarize(self) -> Json:
@@ -86,7 +86,7 @@ def choose_records(records: Sequence[Record], names: Collection[str], change: in
 
 
 def plan_restore(present: Variables, records: Sequence[Record], chosen: Sequence[Record]) -> Changes:
-    """Return the changes that undo the `chosen` records. Each value gets back the files that it stood in for."""
+    """Return the changes that undo the `chosen` records. Each value gets its former list of env files back."""
     wanted = {it.name: Stored(it.data, it.files) for it in chosen if it.has_value}
     changes = plan_changes(present, wanted, [it.name for it in chosen if it.action == "added"])
     written = {name: value for name, value in sorted(wanted.items()) if value != present.get(name)}

@@ -1,4 +1,4 @@
-"""What the managers know about volumes."""
+"""Reads managed volumes from a manager."""
 
 from __future__ import annotations
 
@@ -22,38 +22,38 @@ def path_of(name: str, action: str = "") -> str:
     return f"{PATH}/{name}/{action}".removesuffix("/")
 
 
-def _listed(client: Client, path: str, **query: str) -> list[Json]:
+def _read_list(client: Client, path: str, **query: str) -> list[Json]:
     return list(client.find(path, **query) or ())  # an agent of an earlier release has no volumes
 
 
 def level_of(client: Client) -> int:
-    """The cluster's feature level; 0 if its agents know of none."""
+    """Return the cluster's feature level; 0 if its agents know of none."""
     found = client.find("/swarm-agent/v1/level")
     return int(found["Cluster"]) if found else 0
 
 
 def managed_volumes(client: Client) -> list[Json]:
-    """All managed volumes, as the API returns them."""
-    return _listed(client, PATH)
+    """Return all managed volumes, as the API returns them."""
+    return _read_list(client, PATH)
 
 
 def owned_by(client: Client, node_id: str) -> list[Json]:
-    """The volumes whose data are on this node."""
+    """Return the volumes whose data is on this node."""
     return [volume for volume in managed_volumes(client) if volume["NodeID"] == node_id]
 
 
-def left_behind(client: Client, node_id: str) -> list[str]:
-    """One warning for each volume that is not managed and that a drain of the node would leave behind."""
-    return [entry["Text"] for entry in _listed(client, "/swarm-agent/v1/volume-warnings", node=node_id)]
+def list_drain_warnings(client: Client, node_id: str) -> list[str]:
+    """Return one warning for each volume that is not managed and that a drain of the node would leave behind."""
+    return [entry["Text"] for entry in _read_list(client, "/swarm-agent/v1/volume-warnings", node=node_id)]
 
 
 def is_leaving(volume: Json) -> bool:
-    """Whether a volume of a drained node moves, or is about to. One that no service uses stays."""
+    """Return whether a volume of a drained node moves, or is about to. One that no service uses stays."""
     return bool(volume.get("Move") or (volume["Services"] and not volume.get("Problem")))
 
 
 def summary(client: Client, volume: Json) -> Json:
-    """A volume in the format that modules return."""
+    """Return a volume in the format that modules return."""
     backups = client.find(path_of(volume["Name"], "backups"))  # it may have been removed meanwhile
     health: Json = backups["Health"] if backups else {"State": "none"}
     move, last = volume.get("Move"), health.get("Last") or {}
@@ -96,7 +96,7 @@ def summary(client: Client, volume: Json) -> Json:
 
 
 def volume_status(volume: Json) -> str:
-    """A volume's state for messages, with the progress of its move or its problem."""
+    """Return a volume's state for messages, with the progress of its move or its problem."""
     if move := volume.get("Move"):
         progress = f"{move['Phase']}, {move['Copied'] >> 20} of {move['Size'] >> 20} MiB"
         return f"volume {volume['Name']} is moving to {move['Target']} ({progress})"

@@ -37,11 +37,13 @@ def home() -> Path:
 
 
 def load(name: str) -> Cluster:
-    """Return what is stored under a name. It has no managers if the cluster is new or unfinished."""
+    """Return the cluster that is stored under a name. It has no managers if it is new or unfinished."""
     if not _NAME.fullmatch(name):
-        raise ClientError(f"{name!r} cannot name a cluster: use up to 63 letters, digits, dots, dashes and underscores")
+        raise ClientError(
+            f"{name!r} is not a valid cluster name: use up to 63 letters, digits, dots, dashes and underscores"
+        )
     folder = home() / "clusters" / name
-    return Cluster(name, folder / "inventory.yml", tuple(_read(folder / "managers").split()))
+    return Cluster(name, folder / "inventory.yml", tuple(_read_file(folder / "managers").split()))
 
 
 def names() -> list[str]:
@@ -52,7 +54,7 @@ def names() -> list[str]:
 
 def current() -> str:
     """Return the name of the current cluster, or ""."""
-    return _read(home() / "current").strip()
+    return _read_file(home() / "current").strip()
 
 
 def find(name: str | None) -> Cluster | None:
@@ -74,12 +76,12 @@ def remember(cluster: Cluster, managers: Iterable[str]) -> None:
 
 
 def use(name: str) -> None:
-    """Make a cluster the current one. With "", none is."""
+    """Select the current cluster. "" clears the selection."""
     write(home() / "current", f"{name}\n")
 
 
 def write(path: Path, text: str) -> None:
-    """Replace a file in one step. It keeps its mode, and a symbolic link keeps leading to it."""
+    """Replace a file atomically. Its mode and symbolic links to it are preserved."""
     try:
         path = path.resolve()
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -94,7 +96,7 @@ def write(path: Path, text: str) -> None:
         raise ClientError(f"cannot write {path}: {error.strerror}") from None
 
 
-def _read(path: Path) -> str:
+def _read_file(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except (FileNotFoundError, NotADirectoryError):

@@ -1,4 +1,4 @@
-"""HTTP connections that last. Each new one costs a round trip to the manager, or even a process there."""
+"""Persistent HTTP connections. Each new one costs a round trip to the manager, or even a process there."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from .endpoint import Endpoint
 TIMEOUT = 120  # seconds for one request
 
 
-def over_tcp(endpoint: Endpoint) -> http.client.HTTPConnection:
-    """A connection to a tcp:// address. Raises ClientError."""
+def make_tcp_connection(endpoint: Endpoint) -> http.client.HTTPConnection:
+    """Return a connection to a tcp:// address. Raises ClientError."""
     parts = urlsplit(endpoint.url)
     if parts.scheme != "tcp" or not parts.hostname:
         raise ClientError(f"{endpoint.url} is not ssh://[USER@]HOST, unix:///PATH or tcp://HOST:PORT")
@@ -52,7 +52,7 @@ class Connection(Client):
 
     def exchange(self, method: str, target: str, payload: str | None, headers: dict[str, str]) -> tuple[int, bytes]:
         """Send one request."""
-        connection = self._take()
+        connection = self._take_connection()
         try:
             connection.request(method, target, payload, headers)
             response = connection.getresponse()
@@ -63,8 +63,8 @@ class Connection(Client):
         self._idle.put(connection)
         return answer
 
-    def _take(self) -> http.client.HTTPConnection:
-        """The other side may have closed an idle connection, as it does during a long build."""
+    def _take_connection(self) -> http.client.HTTPConnection:
+        """Return an idle connection, or a new one. Skip those that the server has closed, as during a long build."""
         while True:
             try:
                 connection = self._idle.get_nowait()
@@ -92,8 +92,9 @@ class Failover(Protocol):
 
 
 class FailoverConnection(Connection):
-    """A client that outlasts its manager. It repeats reads and removals with the next one. Any other request raises
-    ManagerLost, because only its sender can find out whether it has had its effect (api/failover.py)."""
+    """A client that survives the loss of its manager. It retries reads and removals on the next manager.
+
+    Any other request raises ManagerLost, because only its sender can check whether it took effect (api/failover.py)."""
 
     def __init__(self, connect: Callable[[], http.client.HTTPConnection], shown: str, failover: Failover) -> None:
         super().__init__(connect, shown)

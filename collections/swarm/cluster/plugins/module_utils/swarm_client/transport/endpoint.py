@@ -8,7 +8,7 @@ import os
 from dataclasses import dataclass
 
 from ..api.errors import ClientError
-from ..resources.registry_logins import docker_config, docker_folder
+from ..resources.registry_logins import find_docker_folder, read_docker_config
 
 ENGINE_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 _TLS_FILES = {"--tlscacert": "ca.pem", "--tlscert": "cert.pem", "--tlskey": "key.pem"}
@@ -39,13 +39,13 @@ def find_endpoint(host: str | None, context: str | None) -> Endpoint:
     if host:
         verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
         has_tls = host.startswith("tcp://") and (verify or os.environ.get("DOCKER_TLS"))
-        return Endpoint(host, (os.environ.get("DOCKER_CERT_PATH") or docker_folder()) if has_tls else "", verify)
-    name = context or os.environ.get("DOCKER_CONTEXT") or docker_config().get("currentContext") or "default"
-    return Endpoint(f"unix://{ENGINE_SOCKETS[0]}") if name == "default" else _context(name)
+        return Endpoint(host, (os.environ.get("DOCKER_CERT_PATH") or find_docker_folder()) if has_tls else "", verify)
+    name = context or os.environ.get("DOCKER_CONTEXT") or read_docker_config().get("currentContext") or "default"
+    return Endpoint(f"unix://{ENGINE_SOCKETS[0]}") if name == "default" else _read_context(name)
 
 
-def _context(name: str) -> Endpoint:
-    folder, digest = os.path.join(docker_folder(), "contexts"), hashlib.sha256(name.encode()).hexdigest()
+def _read_context(name: str) -> Endpoint:
+    folder, digest = os.path.join(find_docker_folder(), "contexts"), hashlib.sha256(name.encode()).hexdigest()
     try:
         with open(os.path.join(folder, "meta", digest, "meta.json"), encoding="utf-8") as file:
             entry = json.load(file)["Endpoints"]["docker"]

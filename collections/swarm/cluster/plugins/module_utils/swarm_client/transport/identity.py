@@ -95,10 +95,12 @@ def _read_variable(variable: str, mark: str, what: str) -> str:
         except OSError as error:
             raise ClientError(f"{variable} is neither {what} nor a readable file: {error.strerror}") from None
     if mark not in text and " AAAA" in text:
-        raise ClientError(f"{variable} gives a public key; it needs the private one, whose file has no .pub")
+        raise ClientError(
+            f"{variable} contains a public key; set it to the private key, which is the file without .pub"
+        )
     if mark not in text:
         raise ClientError(f"the file that {variable} names does not hold {what}")
     if variable == KEY and len(text.strip().splitlines()) == 1:
-        raise ClientError(f"{KEY} has lost its line breaks; store the key as a secret of several lines, or as a file")
+        raise ClientError(f"{KEY} has lost its line breaks; store the key as a multi-line secret, or as a file")
     lines = text.removeprefix("\ufeff").strip().splitlines()  # editors on Windows add a byte order mark
     return "".join(f"{line.strip()}\n" for line in lines)

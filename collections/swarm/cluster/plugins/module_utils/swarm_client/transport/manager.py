@@ -1,7 +1,7 @@
 """Reaches a manager, and gives every verb the same local socket for it.
 
 The socket is a link to the tunnel of the manager that answers. If that login ends, the link moves to a new one. So the
-page and the logs outlast a manager, or the laptop's sleep. No request is sent twice.
+page and the logs survive the loss of a manager, or the laptop's sleep. No request is sent twice.
 
 A deployment asks for more, with `on_failover`: it gives up a silent manager before its lock expires, which is sooner
 than ssh would, and its requests go on with the next manager.
@@ -19,12 +19,12 @@ from collections.abc import Callable, Iterator
 
 from ..api.client import UnixConnection
 from ..api.errors import ApiError, ClientError, Kind, NoAnswer
-from .connection import TIMEOUT, Connection, FailoverConnection, over_tcp
+from .connection import TIMEOUT, Connection, FailoverConnection, make_tcp_connection
 from .endpoint import Endpoint
 from .identity import KEY, ssh_options_in
 from .silence import Silence
-from .target import USER, Target, socket_of, uses_key
-from .tunnel import KeyTunnel, Relay, Tunnel, private_folder
+from .target import USER, Target, find_socket, uses_key
+from .tunnel import KeyTunnel, Relay, Tunnel, make_private_folder
 
 QUORUM = "/swarm-agent/v1/quorum"
 ELECTION = 3  # seconds that the managers may need to replace a leader
@@ -39,7 +39,9 @@ MOST_FAILOVERS, HOUR = 5, 3600.0  # so that a build which stalls each manager en
 
 
 class Manager:
-    """`client` and the path `socket` lead to `endpoint`. `skipped` says why earlier managers were passed over."""
+    """The connection to a manager. `client` and the path `socket` lead to `endpoint`.
+
+    `skipped` says why earlier managers were skipped."""
 
     def __init__(
         self, target: Target, folder: str, identity: list[str], on_failover: Callable[[str], object] | None = None
@@ -67,16 +69,18 @@ class Manager:
 
     @property
     def uses_key(self) -> bool:
-        """Whether the login is that of an access key."""
+        """Return whether the login is that of an access key."""
         return uses_key(self.endpoint)
 
     def docker_options(self) -> list[str]:
-        """The options that point the docker CLI here."""
+        """Return the options that point the docker CLI here."""
         return self.endpoint.options() if self.endpoint.url.startswith("tcp://") else [f"--host=unix://{self.socket}"]
 
     def reach(self, *ssh_options: str, any_host: bool = False) -> None:
-        """Take the first manager that works. One whose engine fails comes after the others. With `any_host`, one
-        without a quorum is the last resort."""
+        """Connect to the first manager that works.
+
+        A manager whose engine fails comes after the others. With `any_host`, one without a quorum is the last
+        resort."""
         self.skipped, self._is_reaching, without_engine = [], True, []
         electing: list[Endpoint] = []
         silence = Silence(self._order[1:])
@@ -86,11 +90,11 @@ class Manager:
                     is_last_hope = endpoint == self._order[-1] and not electing
                     if not is_last_hope and (reason := silence.of(endpoint)):
                         raise ClientError(reason)
-                    self._open(endpoint, ssh_options)
+                    self._open_endpoint(endpoint, ssh_options)
                     if any_host:
                         self._check_leader()
                     self.client.call("GET", "/swarm")
-                    failure = self._engine_failure() if endpoint != self._order[-1] else ""
+                    failure = self._find_engine_failure() if endpoint != self._order[-1] else ""
                 except ApiError as error:
                     if error.kind == Kind.BAD_KEY:  # every manager would say the same
                         raise ClientError(error.reason) from None
@@ -105,7 +109,7 @@ class Manager:
                         return self.target.prefer(endpoint)
                     without_engine.append(endpoint)
                     self.skipped.append(f"cannot use {endpoint.url}: {failure}")
-            if not any(self._settle_for(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
+            if not any(self._try_fallback(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
                 knows_how = self.target.cluster or electing or self.uses_key
                 raise ClientError(
                     "\n".join([*self.skipped, *([] if knows_how else [HOW_WITH_KEY if KEY in os.environ else HOW])])
@@ -115,7 +119,7 @@ class Manager:
             self._is_reaching = False
 
     def _check_leader(self) -> None:
-        """Raises ApiError if the manager has long had no leader. Any other request would wait for an election."""
+        """Raise ApiError if the manager has long had no leader. Any other request would wait for an election."""
         try:
             seconds = self.client.call("GET", QUORUM).get("Leaderless", 0)
         except ApiError:
@@ -123,18 +127,18 @@ class Manager:
         if seconds >= ELECTION:
             raise ApiError(f"GET {QUORUM}", 500, "The swarm does not have a leader.")
 
-    def _engine_failure(self) -> str:
-        """Why this manager's engine does not answer; "" if it does."""
+    def _find_engine_failure(self) -> str:
+        """Return why this manager's engine does not answer; "" if it does."""
         try:
             self.client.call("GET", "/_ping")
         except ApiError as error:
             return str(error.reason)
         return ""
 
-    def _settle_for(self, endpoint: Endpoint, ssh_options: tuple[str, ...], any_host: bool) -> bool:
+    def _try_fallback(self, endpoint: Endpoint, ssh_options: tuple[str, ...], any_host: bool) -> bool:
         try:
             if endpoint != self.endpoint:
-                self._open(endpoint, ssh_options)
+                self._open_endpoint(endpoint, ssh_options)
             if any_host:
                 self.target.prefer(endpoint)
             else:
@@ -144,13 +148,13 @@ class Manager:
         self.skipped = [text for text in self.skipped if not text.startswith(f"cannot use {endpoint.url}:")]
         return True
 
-    def _open(self, endpoint: Endpoint, ssh_options: tuple[str, ...]) -> None:
+    def _open_endpoint(self, endpoint: Endpoint, ssh_options: tuple[str, ...]) -> None:
         self.close()
         self.endpoint, self.client.path = endpoint, endpoint.url
         with contextlib.suppress(FileNotFoundError):
             os.unlink(self.socket)
         if endpoint.url.startswith("unix://"):
-            os.symlink(os.path.abspath(socket_of(endpoint)), self.socket)
+            os.symlink(os.path.abspath(find_socket(endpoint)), self.socket)
         elif endpoint.url.startswith("ssh://"):
             seconds = PATIENCE if endpoint == self._order[-1] else HASTE
             options = [f"-oConnectTimeout={seconds}", *self._identity, *ssh_options]
@@ -159,7 +163,7 @@ class Manager:
                 has_terminal = any(stream and stream.isatty() for stream in (sys.stdin, sys.stderr))
                 tunnel: Tunnel = KeyTunnel(endpoint.url, options if has_terminal else [*options, "-oBatchMode=yes"])
             else:
-                tunnel = Tunnel(endpoint.url, socket_of(endpoint), options)
+                tunnel = Tunnel(endpoint.url, find_socket(endpoint), options)
             self._tunnel = self._way.enter_context(tunnel.opened(PATIENCE))
             os.symlink(tunnel.path, self.socket)
         else:  # Python's TLS cannot end one direction of a stream
@@ -167,19 +171,19 @@ class Manager:
 
     def _connect(self) -> http.client.HTTPConnection:
         if not self.endpoint.url.startswith(("unix://", "ssh://")):
-            return over_tcp(self.endpoint)
-        self._revive()
+            return make_tcp_connection(self.endpoint)
+        self._restore_login()
         return UnixConnection(self.socket, TIMEOUT)
 
-    def _revive(self, *ssh_options: str) -> None:
+    def _restore_login(self, *ssh_options: str) -> None:
         with self._lock:
             if self._is_reaching:
                 return
             has_ended = self._tunnel is not None and self._tunnel.is_lost
             if has_ended and self._on_failover:
-                self._give_up()
+                self._abandon_manager()
             if self._lost:
-                self._replace(self._lost)
+                self._replace_manager(self._lost)
             elif has_ended:
                 try:
                     self.reach(*ssh_options)
@@ -195,7 +199,7 @@ class Manager:
             if self.failovers == seen and not self._lost:
                 with contextlib.closing(self._open_pulse()) as pulse:
                     if _is_silent(pulse):
-                        self._give_up()
+                        self._abandon_manager()
             return self.failovers != seen
 
     def _open_pulse(self) -> Connection:
@@ -207,11 +211,12 @@ class Manager:
         return sum(time.monotonic() - moment < HOUR for moment in self._failover_times)
 
     def _choose_silence(self) -> float:
-        """Return the seconds until a failover. Each one doubles them, because an upload on a slow link or a heavy
-        build delays the next manager's answers too."""
+        """Return the timeout in seconds that triggers a failover.
+
+        Each failover doubles it, because an upload on a slow link or a heavy build delays the next manager too."""
         return min(SILENCE * 2.0 ** self._count_recent_failovers(), LONGEST_SILENCE)
 
-    def _give_up(self) -> None:
+    def _abandon_manager(self) -> None:
         """End the login, and with it all requests and builds that wait for this manager."""
         if not self._lost and not self.over.is_set():
             self._lost = self.endpoint
@@ -220,8 +225,8 @@ class Manager:
             self._failover_times.append(time.monotonic())
             self.close()
 
-    def _replace(self, lost: Endpoint) -> None:
-        """Log in to the next manager. After a failure, the requests that clean up do not wait for all of them again."""
+    def _replace_manager(self, lost: Endpoint) -> None:
+        """Log in to the next manager. A failure is cached, so that cleanup requests do not try all managers again."""
         if self._count_recent_failovers() > MOST_FAILOVERS:
             raise ClientError(
                 f"the connection to a manager was lost {self.failovers} times", remedy="check this machine's network"
@@ -250,23 +255,23 @@ class Manager:
                     raise
 
     def _watch_pulse(self) -> None:
-        """Give up each manager that falls silent. A host without power closes no connection."""
+        """Abandon each manager that stops answering. A host without power closes no connection."""
         with contextlib.closing(self._open_pulse()) as pulse:
             while not self.over.wait(1):
                 seen, pulse.timeout = self.failovers, self._choose_silence()
                 if not self._lost and _is_silent(pulse):
                     with self._lock:
                         if self.failovers == seen:
-                            self._give_up()
+                            self._abandon_manager()
 
     def keep_login(self) -> None:
-        """Log in again whenever the login ends. It asks no questions, because a verb may have the terminal."""
+        """Log in again whenever the login ends. Never prompt, because a command may be using the terminal."""
         if self._on_failover:
             self._watch_pulse()
             return
         while not self.over.wait(1):
             try:
-                self._revive("-oBatchMode=yes")
+                self._restore_login("-oBatchMode=yes")
             except ClientError:
                 self.over.wait(PATIENCE)  # servers ban a client that fails too often
 
@@ -292,7 +297,7 @@ def connect(
     """Reach a manager. `on_failover` turns failover on, and gets a line about each one. Raises ClientError, with the
     reason for each manager."""
     with contextlib.ExitStack() as stack:
-        folder = stack.enter_context(private_folder())
+        folder = stack.enter_context(make_private_folder())
         identity = ssh_options_in(folder, stack) if target.endpoints[0].url.startswith("ssh://") else []
         manager = stack.enter_context(contextlib.closing(Manager(target, folder, identity, on_failover)))
         manager.reach(any_host=any_host)

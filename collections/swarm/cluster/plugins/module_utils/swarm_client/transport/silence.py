@@ -1,6 +1,6 @@
 """Finds the managers whose ssh port is dead, all at once. ssh itself would wait for each of them in turn.
 
-It only opens TCP connections, so it asks no questions. The aggressive mode of fail2ban counts such a connection as a
+It only opens TCP connections, so it never prompts. The aggressive mode of fail2ban counts such a connection as a
 failed login, so none is opened while the first manager works.
 """
 
@@ -21,17 +21,17 @@ PATIENCE = 3.0  # seconds for a connection
 
 
 class Silence:
-    """Tries the endpoints in the background, from the first question on. Call `close`."""
+    """Probes the endpoints in the background, starting at the first lookup. Call `close`."""
 
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
         self._begin, self._is_closed = threading.Event(), False
         self._reasons: dict[Endpoint, str] = {}
-        self._threads = {it: threading.Thread(target=self._try, args=(it,), daemon=True) for it in endpoints}
+        self._threads = {it: threading.Thread(target=self._probe_endpoint, args=(it,), daemon=True) for it in endpoints}
         for thread in self._threads.values():
             thread.start()
 
     def of(self, endpoint: Endpoint) -> str:
-        """Why nothing answers there; "" if something does, or if only ssh can tell."""
+        """Return why the endpoint does not answer; "" if it does, or if only ssh can find out."""
         if thread := self._threads.get(endpoint):
             self._begin.set()
             thread.join(2 * PATIENCE)
@@ -41,7 +41,7 @@ class Silence:
         self._is_closed = True
         self._begin.set()
 
-    def _try(self, endpoint: Endpoint) -> None:
+    def _probe_endpoint(self, endpoint: Endpoint) -> None:
         self._begin.wait()
         address = None if self._is_closed else address_of(endpoint)
         if address is None:
@@ -56,7 +56,7 @@ class Silence:
 
 
 def address_of(endpoint: Endpoint) -> tuple[str, int] | None:
-    """Where ssh would connect to; None if it goes through a proxy."""
+    """Return the host and port that ssh would connect to; None if it uses a proxy."""
     try:
         command = ["ssh", "-G", *login_of(endpoint.url)]
         told = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout

@@ -1,4 +1,4 @@
-"""Responses of the API that last: logs, and the two-way stream of a container."""
+"""Streaming responses of the API: logs, and the two-way stream of a container."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _HEADER = struct.Struct(">BxxxL")
 
 @dataclass
 class Stream:
-    """Writes to `sock` reach the container after an upgrade."""
+    """A streaming response. After a connection upgrade, writes to `sock` reach the container."""
 
     sock: socket.socket
     response: http.client.HTTPResponse
 
     def frames(self, tty: bool) -> Iterator[tuple[int, bytes]]:
-        """The data with its stream's number. A terminal has only one. Raises ClientError if it is cut off."""
+        """Yield the data with its stream's number. A terminal has only one stream. Raises ClientError if cut off."""
         reader = self.response.fp if self.response.status == 101 else self.response
         try:
             while tty and (data := reader.read1(PIECE)):
@@ -46,14 +46,14 @@ class Stream:
             raise ClientError("the connection was lost") from None
 
     def close(self) -> None:
-        """Also wakes a thread that reads or writes."""
+        """Close the socket, and wake any thread that reads or writes it."""
         with contextlib.suppress(OSError):
             self.sock.shutdown(socket.SHUT_RDWR)
         self.sock.close()
 
 
 def open_stream(path: str, method: str, target: str, body: Json | None = None, **query: object) -> Stream:
-    """With a `body`, the connection is upgraded. Raises ClientError."""
+    """Send a request and return its stream. With a `body`, the connection is upgraded. Raises ClientError."""
     connection = UnixConnection(path, TIMEOUT)
     headers = (
         {"Connection": "Upgrade", "Upgrade": "tcp", "Content-Type": "application/json"} if body is not None else {}

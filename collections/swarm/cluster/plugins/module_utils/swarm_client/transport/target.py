@@ -39,7 +39,7 @@ class Target:
 
 
 def find_target(host: str | None, context: str | None, name: str | None) -> Target:
-    """Raises ClientError."""
+    """Return the cluster that the options, the variables or the configuration select. Raises ClientError."""
     if not (host or context or name) and (host := os.environ.get("SWARM_HOST")) is not None:
         if os.environ.get("SWARM_CLUSTER"):
             raise ClientError(
@@ -50,7 +50,7 @@ def find_target(host: str | None, context: str | None, name: str | None) -> Targ
         if host.lstrip().startswith(("'", '"')):
             raise ClientError("SWARM_HOST begins with a quote; give its value without the quotes")
     if host and host.lstrip().startswith("ssh://"):
-        return _of_list(host)
+        return _parse_manager_list(host)
     variable = next(filter(os.environ.get, ("DOCKER_HOST", "DOCKER_CONTEXT")), "")
     if not (host or context or name) and (name := os.environ.get("SWARM_CLUSTER")) and variable:
         raise ClientError(f"both SWARM_CLUSTER and {variable} are set; unset one, or choose with --cluster or --host")
@@ -67,24 +67,26 @@ def find_target(host: str | None, context: str | None, name: str | None) -> Targ
     return Target(tuple(map(Endpoint, cluster.managers)), cluster)
 
 
-def _of_list(text: str) -> Target:
-    """Managers with commas or blanks between them."""
+def _parse_manager_list(text: str) -> Target:
+    """Parse manager URLs that are separated by commas or spaces."""
     urls = dict.fromkeys(text.replace(",", " ").split())
     for url in urls:
         login_of(url)  # a mistake must not stay hidden until the first manager fails
     endpoints = tuple(map(Endpoint, urls))
     if len(set(map(uses_key, endpoints))) > 1:
-        raise ClientError(f"either all managers or none must have the user {USER}, because it decides the rights")
+        raise ClientError(
+            f"either all managers or none must have the user {USER}, because the user determines the permissions"
+        )
     return Target(endpoints)
 
 
 def uses_key(endpoint: Endpoint) -> bool:
-    """Whether the address is that for access keys."""
+    """Return whether the address has the ssh user for access keys."""
     return endpoint.url.startswith(f"ssh://{USER}@")
 
 
-def socket_of(endpoint: Endpoint) -> str:
-    """The socket on the manager. An address that means a host's engine means that host's agent here."""
+def find_socket(endpoint: Endpoint) -> str:
+    """Return the socket's path on the manager. The address of a host's engine is mapped to that host's agent."""
     if endpoint.url.startswith("ssh://"):
         return urlsplit(endpoint.url).path.rstrip("/") or SOCKET
     path = endpoint.url.removeprefix("unix://")
@@ -92,7 +94,7 @@ def socket_of(endpoint: Endpoint) -> str:
 
 
 def _is_local_engine(endpoint: Endpoint) -> bool:
-    path = socket_of(endpoint)
+    path = find_socket(endpoint)
     if not endpoint.url.startswith("unix://") or path.endswith(SOCKET):
         return False
     if path in ENGINE_SOCKETS:

@@ -28,7 +28,7 @@ from .identity import KEY, has_passphrase
 
 _LONGEST_FOLDER = 55  # a socket's path has 104 bytes on macOS, and ssh appends 17 to its control socket's
 _DEAF = ["sh", "-c", 'trap "" INT HUP TERM; exec "$@"', "sh"]
-"""ssh must be in the foreground to ask questions. It must also outlast Ctrl-C, because the caller then cleans up."""
+"""ssh must be in the foreground to prompt the user. It must also survive Ctrl-C, because the caller then cleans up."""
 _COMMON = ["-T", "-oRemoteCommand=none", "-oServerAliveInterval=5", "-oServerAliveCountMax=6"]
 _SESSION = ["-oControlMaster=no", "-oClearAllForwardings=yes"]
 _SESSIONS = 8
@@ -36,15 +36,15 @@ _SESSIONS = 8
 _MASTER = ["-oControlMaster=yes", "-oControlPersist=no", "-oClearAllForwardings=no", "-oExitOnForwardFailure=no"]
 
 
-def private_folder() -> tempfile.TemporaryDirectory[str]:
-    """A folder for sockets that only this user can enter. Its path is short, and means nothing special to ssh."""
+def make_private_folder() -> tempfile.TemporaryDirectory[str]:
+    """Create a folder for sockets that only this user can enter. Its path is short, and ssh expands nothing in it."""
     usual = tempfile.gettempdir()
     fits = len(os.fsencode(usual)) <= _LONGEST_FOLDER and set(usual).isdisjoint(":%$ ")
     return tempfile.TemporaryDirectory(prefix="swarm", dir=usual if fits else "/tmp", ignore_cleanup_errors=True)
 
 
 def login_of(url: str) -> list[str]:
-    """ssh's last arguments before the command. Raises ClientError."""
+    """Return ssh's arguments for the URL's user, port and host. Raises ClientError."""
     with contextlib.suppress(ValueError):
         parts = urlsplit(url)
         if parts.scheme == "ssh" and parts.hostname and not parts.password:
@@ -55,8 +55,9 @@ def login_of(url: str) -> list[str]:
 
 
 class Relay:
-    """Listens on `path`, and runs `command` with each connection as its input and output. `another` gives a further
-    command whenever each one runs _SESSIONS times."""
+    """Listens on `path`, and runs `command` with each connection as its input and output.
+
+    `another` returns an additional command when all commands already have _SESSIONS processes."""
 
     def __init__(
         self,
@@ -70,22 +71,22 @@ class Relay:
         self._running: list[subprocess.Popen[bytes]] = []
         self._is_open = True
         self._listener = socket.create_server(path, family=socket.AF_UNIX)
-        self._thread = threading.Thread(target=self._serve, daemon=True)
+        self._thread = threading.Thread(target=self._serve_connections, daemon=True)
         self._thread.start()
 
-    def _serve(self) -> None:
+    def _serve_connections(self) -> None:
         while self._is_open:
             with contextlib.suppress(OSError), self._listener.accept()[0] as connection:
                 self._running = [process for process in self._running if process.poll() is None]
                 if self._is_open:
-                    both, command = connection.fileno(), self._free_command()
-                    # It asks no questions, so it can leave the terminal and its Ctrl-C.
+                    both, command = connection.fileno(), self._choose_command()
+                    # It never prompts, so it can detach from the terminal and its Ctrl-C.
                     process = subprocess.Popen(
                         command, stdin=both, stdout=both, stderr=self._errors, start_new_session=True
                     )
                     self._running.append(process)
 
-    def _free_command(self) -> Sequence[str]:
+    def _choose_command(self) -> Sequence[str]:
         if self._another is None:
             return self.command
         running = [process.args for process in self._running]
@@ -108,7 +109,7 @@ class Relay:
 
 
 class Tunnel:
-    """`path` leads to the socket `remote` while `opened` lasts. With `sudo`, it tries sudo if permission is denied."""
+    """An ssh tunnel from `path` to the socket `remote`. With `sudo`, it tries sudo if permission is denied."""
 
     def __init__(self, url: str, remote: str, options: Sequence[str] = (), sudo: bool = True) -> None:
         self._login, self._remote, self._sudo = login_of(url), remote, sudo
@@ -120,31 +121,38 @@ class Tunnel:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the login has ended."""
+        """Return whether the login has ended."""
         return self._master is not None and self._master.poll() is not None
 
     @contextlib.contextmanager
     def opened(self, timeout: float) -> Iterator[Tunnel]:
-        """Log in, and see that the socket answers within `timeout` seconds. Raises ClientError with ssh's words."""
+        """Log in, and check that the socket answers within `timeout` seconds. Raises ClientError with ssh's message."""
         with contextlib.ExitStack() as stack:
-            folder, errors = stack.enter_context(private_folder()), stack.enter_context(tempfile.TemporaryFile("a+b"))
+            folder, errors = (
+                stack.enter_context(make_private_folder()),
+                stack.enter_context(tempfile.TemporaryFile("a+b")),
+            )
             control = [] if self._is_shared() else ["-S", f"{folder}/c"]
             if control:
                 self.path = f"{folder}/f"
                 self._master = stack.enter_context(
-                    self._logged_in(control[1], errors, "-L", f"{self.path}:{self._remote}")
+                    self._open_login(control[1], errors, "-L", f"{self.path}:{self._remote}")
                 )
-            if not control or not self._answers(timeout):
+            if not control or not self._is_answering(timeout):
                 self.path = f"{folder}/r"
                 session = [*self._ssh, *control, *_SESSION, *self._login]
                 dial = shlex.join(["docker", f"--host=unix://{self._remote}", "system", "dial-stdio"])
                 relay = stack.enter_context(contextlib.closing(Relay(self.path, [*session, dial], errors)))
-                _forget(errors)
-                if not (works := self._answers(timeout)) and self._sudo and "permission denied" in _said(errors):
+                _clear_errors(errors)
+                if (
+                    not (works := self._is_answering(timeout))
+                    and self._sudo
+                    and "permission denied" in _read_errors(errors)
+                ):
                     relay.command = [*session, f"sudo -n {dial}"]
-                    works = self._answers(timeout)
+                    works = self._is_answering(timeout)
                 if not works:
-                    raise ClientError(_lost_python(session) or self._explained(_said(errors)))
+                    raise ClientError(_explain_missing_python(session) or self._explain_failure(_read_errors(errors)))
             yield self
 
     def _is_shared(self) -> bool:
@@ -152,15 +160,15 @@ class Tunnel:
         return not subprocess.run(check, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode
 
     @contextlib.contextmanager
-    def _logged_in(self, control: str, errors: IO[bytes], *options: str) -> Iterator[subprocess.Popen[bytes]]:
-        """`cat` ends with its input. So the login ends with this process, even if that is killed."""
+    def _open_login(self, control: str, errors: IO[bytes], *options: str) -> Iterator[subprocess.Popen[bytes]]:
+        """Start ssh's master process. It runs `cat`, so the login ends with this process, even if that is killed."""
         command = [*_DEAF, *self._ssh, *_MASTER, "-S", control, *options, *self._login, "cat"]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=errors) as master:
             due, shown = time.monotonic() + 1, 0
             try:
                 while not os.path.exists(control):  # ssh creates it after the forwarded one
                     if master.poll() is not None:
-                        raise ClientError(_said(errors) or f"ssh ended with code {master.returncode}")
+                        raise ClientError(_read_errors(errors) or f"ssh ended with code {master.returncode}")
                     if time.monotonic() > due:  # it may wait for a touch of the key, or for a visit to a URL
                         due, shown = due + 1, shown + os.write(2, os.pread(errors.fileno(), 4096, shown))
                     time.sleep(0.005)
@@ -168,14 +176,14 @@ class Tunnel:
             finally:
                 master.kill()
 
-    def _answers(self, timeout: float) -> bool:
+    def _is_answering(self, timeout: float) -> bool:
         try:
             Client(self.path, timeout).call("GET", "/_ping")
         except ClientError as error:
             return isinstance(error, ApiError)
         return True
 
-    def _explained(self, said: str) -> str:
+    def _explain_failure(self, said: str) -> str:
         if "permission denied" in said:
             return f"this user may not open {self._remote}; add it to the host's group docker\n{said}"
         return f"nothing answers at {self._remote}; is swarm-agent running?\n{said}".strip()
@@ -192,29 +200,34 @@ class KeyTunnel(Tunnel):
 
     @contextlib.contextmanager
     def opened(self, timeout: float) -> Iterator[Tunnel]:
-        """Log in, and see that the agent answers within `timeout` seconds. Raises ClientError."""
+        """Log in, and check that the agent answers within `timeout` seconds. Raises ClientError."""
         with contextlib.ExitStack() as stack:
-            folder, errors = stack.enter_context(private_folder()), stack.enter_context(tempfile.TemporaryFile("a+b"))
+            folder, errors = (
+                stack.enter_context(make_private_folder()),
+                stack.enter_context(tempfile.TemporaryFile("a+b")),
+            )
             logins, numbers = stack.enter_context(contextlib.ExitStack()), itertools.count(1)
 
-            def another() -> list[str]:
+            def add_login() -> list[str]:
                 control = f"{folder}/{next(numbers)}"
                 with contextlib.suppress(ClientError):  # then each session tries a login of its own
-                    logins.enter_context(self._logged_in(control, errors, "-oBatchMode=yes"))
-                return self._session(control)
+                    logins.enter_context(self._open_login(control, errors, "-oBatchMode=yes"))
+                return self._make_session_command(control)
 
             first, self.path = f"{folder}/0", f"{folder}/r"
             try:
-                self._master = logins.enter_context(self._logged_in(first, errors))
+                self._master = logins.enter_context(self._open_login(first, errors))
             except ClientError as error:
-                raise ClientError(self._explained(error.reason)) from None
-            stack.enter_context(contextlib.closing(Relay(self.path, self._session(first), errors, another)))
-            _forget(errors)
-            if not self._answers(timeout):
-                raise ClientError(_said(errors) or "its agent does not answer")
+                raise ClientError(self._explain_failure(error.reason)) from None
+            stack.enter_context(
+                contextlib.closing(Relay(self.path, self._make_session_command(first), errors, add_login))
+            )
+            _clear_errors(errors)
+            if not self._is_answering(timeout):
+                raise ClientError(_read_errors(errors) or "its agent does not answer")
             yield self
 
-    def _session(self, control: str) -> list[str]:
+    def _make_session_command(self, control: str) -> list[str]:
         return [*self._ssh, "-S", control, *_SESSION, "-oBatchMode=yes", *self._login, "swarm"]
 
     def _find_encrypted_key(self) -> str:
@@ -226,7 +239,7 @@ class KeyTunnel(Tunnel):
             return KEY if any(map(has_passphrase, paths[:1])) else ""
         return next(filter(has_passphrase, paths), "")
 
-    def _explained(self, said: str) -> str:
+    def _explain_failure(self, said: str) -> str:
         if "Permission denied" in said:
             if key := self._find_encrypted_key():
                 return (
@@ -236,7 +249,8 @@ class KeyTunnel(Tunnel):
                 )
             return (
                 f"{said}\nIf ssh does not find your private key by itself, set SWARM_SSH_KEY to its path. Otherwise "
-                "the key was removed or never added, or this host takes no access keys. An administrator can check "
+                "the key was removed or never added, or this host does not accept access keys. "
+                "An administrator can check "
                 "with `swarm access ls` and `swarm access hosts`."
             )
         if "Host key verification failed" in said:
@@ -244,8 +258,8 @@ class KeyTunnel(Tunnel):
         return said
 
 
-def _lost_python(session: list[str]) -> str:
-    """The host's own words if an upgrade of the distribution has taken the agent's Python; otherwise ""."""
+def _explain_missing_python(session: list[str]) -> str:
+    """Return the host's error if an upgrade of the distribution has removed the agent's Python; otherwise ""."""
     command = [*session, "/usr/local/bin/swarmctl --version"]
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=5, check=False)
@@ -254,11 +268,11 @@ def _lost_python(session: list[str]) -> str:
     return done.stderr.decode(errors="replace").strip() if done.returncode == NO_PYTHON else ""
 
 
-def _forget(errors: IO[bytes]) -> None:
+def _clear_errors(errors: IO[bytes]) -> None:
     errors.seek(0)  # ssh shares the position, and would leave zero bytes before its next line
     errors.truncate()
 
 
-def _said(errors: IO[bytes]) -> str:
+def _read_errors(errors: IO[bytes]) -> str:
     errors.seek(0)
     return errors.read().decode(errors="replace").replace("\r", "").strip()

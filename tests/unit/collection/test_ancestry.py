@@ -75,7 +75,7 @@ async def test_a_slow_pipeline_stops(team, deployed, first_is_full, late_is_full
         assert "commit" not in (await team.deploy(tag, full=first_is_full)).replace("commit:", "")
     refusal = await team.deploy("a", code=1, full=late_is_full)
     assert finding in refusal and team.running() == deployed[-1]
-    assert "with --allow-older" in refusal and "`swarm rollback` cannot restore this one" in refusal
+    assert "with --allow-older" in refusal and "`swarm rollback` cannot restore" in refusal
     assert finding in await team.shop("deploy --allow-older") and team.running() == "a"
     assert "s3cret" not in json.dumps((await team.shop.door.call("GET", f"{PATH}?stack=shop"))[1])
 

@@ -116,7 +116,7 @@ def test_a_job_runs_again_for_another_volume_and_a_scheduled_one_waits_for_its_t
 async def test_an_emptied_secret_needs_a_flag(shop, text):  # noqa: F811
     await shop.deploy(1)
     (shop.folder / "key").write_text(text)
-    assert "it is empty, but secret shop_key_v1 has content" in await shop("deploy", code=1) and shop.key() == "key 1"
+    assert "empty, but secret shop_key_v1 has content" in await shop("deploy", code=1) and shop.key() == "key 1"
     await shop("deploy --allow-empty")
     assert "no changes" in await shop("deploy")
 

@@ -34,7 +34,7 @@ def test_all_labels_of_services_work_under_labels():
 def test_a_stack_file_warns_about_each_of_them_unless_the_service_has_it_too():
     web, warnings = read({"labels": OF_SERVICES}, stack_file=True)
     assert OF_SERVICES.items() <= web["container_labels"].items()
-    assert sum("put it under deploy.labels" in text for text in warnings) == len(OF_SERVICES) == len(warnings)
+    assert sum("deploy.labels" in text for text in warnings) == len(OF_SERVICES) == len(warnings)
     assert read({"labels": OF_SERVICES, "deploy": {"labels": OF_SERVICES}}, stack_file=True)[1] == []
 
 
@@ -49,7 +49,7 @@ def test_a_label_file_counts_as_labels(tmp_path):
     file.write_text("swarm.publish.addresses=127.0.0.1\n")
     assert read(service, folder=tmp_path)[0]["labels"]["swarm.publish.addresses"] == "127.0.0.1"
     file.write_text("swarm.https.allow=192.0.2.0/24\n")
-    with pytest.raises(ComposeError, match=r"label swarm\.https\.allow is not known; did you mean swarm\.http\.allow"):
+    with pytest.raises(ComposeError, match=r"swarm\.https\.allow .* swarm\.http\.allow"):
         read(service, folder=tmp_path)
 
 

@@ -74,7 +74,7 @@ async def test_an_import_reads_as_compose_does_and_stores_no_setting_of_compose(
     assert "+ A" in await shop("env import .env --dry-run") and stored(shop) == {}
     told = await shop("env import .env")
     assert stored(shop) == {"A": "pa$word", "B": "x\ny", "C": "pa$word!", "D": ""}
-    assert "COMPOSE_PROFILES is not stored" in told and "C is stored with its variables" in told
+    assert "COMPOSE_PROFILES is not stored" in told and "C refers to variables" in told
     await shop("env import --raw " + pipe("A='a$b' # c\n"))
     assert stored(shop)["A"] == "'a$b' # c"
 
@@ -144,7 +144,7 @@ async def test_import_says_how_to_keep_a_reference_to_a_variable_of_the_project(
 async def test_import_does_not_turn_a_template_into_text_unasked(shop):
     (shop.folder / ".env").write_text("BRACES={{a}}\nNODE={{.Node.ID}}")
     told = await shop("env import .env", code=1)
-    assert "NODE: a stored value is never a template" in told and "BRACES" not in told and not stored(shop)
+    assert "NODE: templates" in told and "BRACES" not in told and not stored(shop)
     await shop("env import --raw .env")
     assert stored(shop)["NODE"] == "{{.Node.ID}}"
 

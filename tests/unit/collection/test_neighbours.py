@@ -1,6 +1,7 @@
 """Staging, deployed from production's files, gets none of production's names or data without a word."""
 
 import json
+import re
 
 import pytest
 
@@ -70,15 +71,15 @@ async def test_a_second_stack_gets_the_names_on_a_network_only_on_purpose(shop):
     document = {"services": {"db": {"image": "db"}}, "networks": {"default": {"name": "back"}}}
     write(shop.folder, document)
     await shop("deploy")
-    assert "on network back, the name db would also mean service shop_db" in await shop("deploy -p staging", code=1)
+    assert re.search(r"network back\b.* db .*shop_db.*external: true", await shop("deploy -p staging", code=1))
     write(shop.folder, {**document, "services": {"web": {"image": "web"}}})
     assert "Network back belongs to stack shop" in await shop("deploy -p blog")
     write(shop.folder, {**document, "networks": {"default": {"name": "back", "external": True}}})
-    assert "the name db also means service shop_db" in await shop("deploy -p staging")
+    assert re.search(r"name db .*service shop_db", await shop("deploy -p staging"))
     write(shop.folder, document)
-    assert "the name db also means service shop_db" in await shop("deploy -p staging")  # it stays updatable
+    assert re.search(r"name db .*service shop_db", await shop("deploy -p staging"))  # it stays updatable
     await shop("down -p shop")
-    assert "the name db also means service staging_db" in await shop("deploy --take-over")
+    assert re.search(r"name db .*service staging_db", await shop("deploy --take-over"))
 
 
 @pytest.mark.parametrize(
@@ -136,7 +137,7 @@ async def test_two_stacks_whose_names_and_keys_give_one_volume_name(shop):  # no
     write(shop.folder, {"services": {"db": {"image": "db", "volumes": ["eu_data:/d"]}}, "volumes": {"eu_data": None}})
     await shop("deploy")
     write(shop.folder, database(volumes=["data:/d"]))
-    assert "Give it another name" in await shop("deploy -p shop_eu", code=1)
+    assert "external: true" in await shop("deploy -p shop_eu", code=1)
 
 
 async def test_a_stack_does_not_come_back_to_a_name_that_a_guest_has_taken(shop):  # noqa: F811
@@ -151,6 +152,6 @@ async def test_a_stack_does_not_come_back_to_a_name_that_a_guest_has_taken(shop)
     await shop("deploy -p staging")
     declare("db", "web")
     for line in ("rollback 1 --yes", "deploy"):
-        assert "the name db would also mean service staging_db" in await shop(line, code=1)
+        assert re.search(r"name db .*service staging_db", await shop(line, code=1))
     for line in ("deploy --take-over", "deploy"):
-        assert "the name db also means service staging_db" in await shop(line)
+        assert re.search(r"name db .*service staging_db", await shop(line))

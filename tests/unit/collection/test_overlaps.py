@@ -84,5 +84,7 @@ def test_preflight_predicts_the_subnet_that_the_allocator_chooses(seed):
     allocator = SubnetPool(pools, size) if pools else SubnetPool()
     for pool, entry in allocator.claims_of_host(HostUse(*use) for use in used):
         pool.hold(entry)
-    predicted = overlaps.first_subnet([{"kind": kind, "subnet": subnet} for kind, subnet in used], pools, size)
+    predicted = overlaps.predict_ingress_subnet(
+        [{"kind": kind, "subnet": subnet} for kind, subnet in used], pools, size
+    )
     assert str(predicted) == allocator.peek()

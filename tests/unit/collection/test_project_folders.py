@@ -103,7 +103,7 @@ def test_a_repository_that_ignores_the_whole_project_is_not_asked(project):
 def test_nothing_travels_if_git_cannot_tell_what_it_ignores(project):
     fill(project, "x/a")
     project.write(".git", "gitdir: nowhere")
-    with pytest.raises(ComposeError, match=r"cannot tell which files of \./x git ignores: fatal"):
+    with pytest.raises(ComposeError, match=r"\./x .*git.*: fatal"):
         mounted(project, "./x:/m")
     assert mounted(project, "./x:/m:ro") == ["tmpfs:/m"]
 

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from swarm_agent.model.routing.routes import read_routing
-from swarm_client.compose.proxies.site import Route, Site, labels_of
+from swarm_client.compose.proxies.site import Route, Site, format_site_labels
 from tests.unit.collection.test_compose import folder
 
 __all__ = ["folder"]
@@ -115,7 +115,7 @@ def test_the_labels_keep_paths_and_guards(advise, labels, routes):
         (router(middlewares="digest,zip,jail"), "digest (digestauth), middleware jail (addprefix)"),
         (router(middlewares="bouncer"), "bouncer (plugin)"),
         (router(middlewares="behind"), "behind (ipallowlist.ipstrategy.depth)"),
-        (router(middlewares="office,vpn"), "vpn (a second guard"),
+        (router(middlewares="office,vpn"), "vpn (a second access restriction"),
         (router(middlewares="far"), "far (a forward auth by something other"),
         (router(middlewares="trust"), "trust (headers.customrequestheaders.x-admin)"),
         (router(middlewares="strip"), "strip (stripprefix of something other"),
@@ -126,7 +126,10 @@ def test_the_labels_keep_paths_and_guards(advise, labels, routes):
         (router(rule="Host(`a.test`)" + " && (Host(`a`) || Host(`b`))" * 40), "a rule of this form"),
         (router(entrypoints="vpn"), "the entry point vpn"),
         (router(**{"tls.options": "clients@file"}), "router a (tls.options)"),
-        (router(middlewares="staff") | router("b", middlewares="vpn"), "two different guarded routes for a.test"),
+        (
+            router(middlewares="staff") | router("b", middlewares="vpn"),
+            "two different access-restricted routes for a.test",
+        ),
         (router(middlewares="staff", priority="99") | router("b", "Host(`a.test`) && PathPrefix(`/x`)"), "priority"),
         ({"traefik.frontend.rule": "Host:a.test", "traefik.frontend.auth.basic": HASH}, "traefik.frontend.auth.basic"),
         (CADDY | {"caddy.@far.not": "remote_ip 10.0.0.0/8", "caddy.abort": "@far"}, "the directive abort"),
@@ -323,5 +326,5 @@ def test_nginx_proxy_keeps_its_path_its_internal_network_and_its_passwords(advis
 
 def test_a_route_below_a_stripped_one_keeps_its_whole_path():
     site = Site("app", [Route(["a.test"], "/ops", {"strip_path": "true"}), Route(["a.test"], "/ops/api")])
-    routes = read_routing(dict(label.split("=") for label in labels_of(site))).routes
+    routes = read_routing(dict(label.split("=") for label in format_site_labels(site))).routes
     assert [route.stripped_prefix for route in routes] == ["/ops", ""]

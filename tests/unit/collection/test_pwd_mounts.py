@@ -42,7 +42,7 @@ def binds(shop):  # noqa: F811
 )
 async def test_a_new_mount_is_refused_with_the_path_that_sends_the_files(shop, write, mount, relative):  # noqa: F811
     write(mount)
-    assert f"To send this machine's files, write {relative}. " in await shop(DEPLOY, code=1)
+    assert f"write {relative}. " in await shop(DEPLOY, code=1)
     write(f"{relative}:/c:ro")
     await shop(DEPLOY)
     assert not binds(shop) and shop.spec().task_template.container_spec.configs

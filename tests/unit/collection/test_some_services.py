@@ -90,8 +90,8 @@ async def test_a_backup_that_the_files_ask_for_is_not_skipped(cli):
 @pytest.mark.parametrize(
     ("line", "words"),
     [
-        ("deploy web --prune", "removes none"),
-        ("deploy web db --prune", "removes none"),
+        ("deploy web --prune", "cannot prune"),
+        ("deploy web db --prune", "cannot prune"),
         ("deploy wbe", "no service 'wbe'; it has web, db"),
         ("deploy tool", "no active profile"),
         ("up --force-recreate", "swarm restart"),

@@ -82,7 +82,7 @@ def test_the_mount_keeps_its_options_and_the_old_task_stops_first():
 
 @pytest.mark.parametrize("value", ["true", True, "", None, "cache", "/a,,/b", "C:\\cache"])
 def test_a_wrong_scratch_label_is_refused_before_any_change(value):
-    with pytest.raises(ComposeError, match="write all, or absolute paths"):
+    with pytest.raises(ComposeError, match=r"swarm\.volumes\.scratch: .*absolute paths"):
         translated({"a": {"labels": {"swarm.volumes.scratch": value}}})
 
 

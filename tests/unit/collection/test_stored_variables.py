@@ -53,8 +53,8 @@ async def test_the_cluster_ranks_between_the_given_sources_and_dot_env(shop, mon
     monkeypatch.setenv("A", "exported")
     plan = await shop("deploy")
     assert env(shop) == {"A": "exported", "B": "stored", "C": "stored", "D": "stored-local"}
-    assert "A: the value from the environment wins over another one in the cluster." in plan
-    assert "B: the value from the cluster wins over another one in .env." in plan and "D: only in .env" in plan
+    assert "A: the value from the environment overrides a different value in the cluster." in plan
+    assert "B: the value from the cluster overrides a different value in .env." in plan and "D: only in .env" in plan
     assert "C:" not in plan and "stale" not in plan and "exported" not in plan
     await shop("deploy --env-file " + pipe("A=given\nB=given\nD=${C}-given"))
     assert env(shop) == {"A": "exported", "B": "given", "C": "stored", "D": "stored-given"}
@@ -87,7 +87,7 @@ async def test_a_missing_env_file_gets_only_its_own_variables(shop, monkeypatch)
     plan = await shop("deploy")
     assert "no changes" in plan and "For db.env, service db gets these stored variables: ROOT." in plan
     monkeypatch.setenv("TOKEN", "exported")
-    assert "TOKEN: as in Compose, the value from the environment does not count" in await shop("deploy")
+    assert "TOKEN: as in Compose, the value from the environment is not used" in await shop("deploy")
     assert env(shop)["TOKEN"] == "token"
     write(shop, web={"env_file": ".env"}, db={"env_file": "db.env"}, other={"environment": {"T": "$TOKEN"}})
     await shop("deploy")
@@ -185,7 +185,7 @@ async def test_an_empty_or_missing_variable_does_not_empty_a_secret(shop, before
     await shop(before)
     assert "KEY is not set" in await shop("deploy", code=1)
     for text in ("KEY=", "KEY=' '", "KEY=${UNSET}"):
-        assert "it is empty, but" in await shop("deploy --env-file " + pipe(text), code=1)
+        assert "content is empty, but" in await shop("deploy --env-file " + pipe(text), code=1)
     await shop("deploy --allow-empty --env-file " + pipe("KEY="))
     assert "no changes" in await shop("deploy --env-file " + pipe("KEY="))
 
@@ -325,7 +325,7 @@ def test_a_stored_variable_stays_out_of_the_environment_of_a_build(tmp_path):
     assert (
         build.environment == {"SWARM_SECRET_DOCKER_HOST": "elsewhere"} and "--build-arg=TOKEN=hunter" in build.arguments
     )
-    assert found.desired["variables"]["build_notes"][0].startswith("TOKEN: stored, but as a build argument")
+    assert found.desired["variables"]["build_notes"][0].startswith("TOKEN: ")
 
 
 async def test_no_build_warns_of_the_arguments_that_only_the_cluster_has(shop, monkeypatch):

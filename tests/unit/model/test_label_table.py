@@ -96,7 +96,7 @@ def test_any_single_slip_is_refused_with_the_right_name() -> None:
         ("swarm.jobs.when", Place.SERVICE, "use one of swarm.job.cron, swarm.job.missed, swarm.job.overlap"),
         ("swarm.http.router", Place.SERVICE, "(docker node update --label-add, or swarm_node)"),
         ("swarm.http.access_log", Place.NODE, "a setting of the cluster (set by `swarm`, or by swarm_cluster)"),
-        ("swarm.content.image", Place.TASK, "only the programs set it, so remove it"),
+        ("swarm.content.image", Place.TASK, "internal label, so remove it"),
     ],
 )
 def test_a_refusal_says_what_to_write(name: str, place: Place, ending: str) -> None:

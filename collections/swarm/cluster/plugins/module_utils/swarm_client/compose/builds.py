@@ -1,4 +1,4 @@
-"""Translates `build` into the arguments of `docker build`, and a hash that tells when the image must be built again."""
+"""Translates `build` into the arguments of `docker build`, and a hash that shows when the image must be built again."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from .build_context import OWN_DOCKERFILE, Context, find_mask, rules_of
 from .content import Content
 from .nodes import Node
 from .objects import Objects
-from .placeholders import placeholders
+from .placeholders import describe_placeholders
 from .project import Project, with_context
 from .shapes import is_url
-from .variables import substitute
-from .yaml_text import decode
+from .variables import substitute_variables
+from .yaml_text import decode_text
 
 _OPTIONS = {"target": "--target", "network": "--network", "shm_size": "--shm-size"}
 _LISTS = {"cache_from": "--cache-from", "no_cache_filter": "--no-cache-filter"}
@@ -41,11 +41,11 @@ class Build:
     placeholders: tuple[str, ...] = ()  # says what git has not fetched of its context
 
 
-def build_of(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
-    """Translate a service's build. `digests` remembers the contexts that are hashed. Raises ComposeError."""
+def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
+    """Translate a service's `build`. `digests` caches the digest of each context. Raises ComposeError."""
     build = with_context(service, objects.project.request.folder)["build"]
     environment: dict[str, str] = {}
-    arguments = [*_arguments(build, objects), *_secrets(build, objects, environment)]
+    arguments = [*_list_arguments(build, objects), *_translate_secrets(build, objects, environment)]
     arguments += [f"--platform={service.get('platform')}"] if service["platform"] else []
     context, content, unfetched = None, "", list[str]()
     if is_url(build.get("context")):
@@ -53,9 +53,11 @@ def build_of(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
     else:
         try:
             start = objects.project.request.folder
-            unfetched = list(placeholders(build.get("context"), (), start))  # it may explain a missing Dockerfile
-            context = replace(_context(build), mask=find_mask(start))
-            unfetched = list(placeholders(context.folder, context.paths, start))
+            unfetched = list(
+                describe_placeholders(build.get("context"), (), start)
+            )  # it may explain a missing Dockerfile
+            context = replace(_read_context(build), mask=find_mask(start))
+            unfetched = list(describe_placeholders(context.folder, context.paths, start))
             key = repr(context)
             content = digests[key] = digests.get(key) or context.digest()
         except OSError as error:
@@ -66,7 +68,9 @@ def build_of(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
         _warn_about_secrets(service["build"], context, objects)
     digest = hashlib.sha256(json.dumps([content, arguments]).encode()).hexdigest()[:16]
     local = build["secrets"] or build["ssh"] or None
-    return Build(digest, arguments, context, local, environment, _needs(context, arguments), tuple(unfetched))
+    return Build(
+        digest, arguments, context, local, environment, _list_base_images(context, arguments), tuple(unfetched)
+    )
 
 
 def _warn_about_secrets(build: Node, context: Context, objects: Objects) -> None:
@@ -76,7 +80,7 @@ def _warn_about_secrets(build: Node, context: Context, objects: Objects) -> None
         objects.findings.warn(build, f"the build can copy secrets into the image: {sent}; list them in .dockerignore")
 
 
-def _needs(context: Context | None, arguments: list[str]) -> tuple[str, ...]:
+def _list_base_images(context: Context | None, arguments: list[str]) -> tuple[str, ...]:
     text = context.recipe.decode("utf-8-sig", "replace") if context else ""
     values = {name: value.strip("\"'") for name, value in reversed(re.findall(r"(?im)^\s*ARG\s+(\w+)=(\S*)", text))}
     values.update(
@@ -86,12 +90,12 @@ def _needs(context: Context | None, arguments: list[str]) -> tuple[str, ...]:
     names = [it.partition("=docker-image://")[2] for it in arguments if it.startswith("--build-context=")]
     for word in re.findall(r"(?im)(?:^\s*FROM\s+(?:--\S+\s+)*|^[^#\n]*[-,=]from=)([^\s,]+)", text):
         with contextlib.suppress(ValueError):  # the build reports it
-            names.append(substitute(word.strip("\"'"), values, lambda _name: None))
+            names.append(substitute_variables(word.strip("\"'"), values, lambda _name: None))
     return tuple(image_name(name) for name in names if name and name not in stages)
 
 
-def with_bases(builds: dict[str, Build], services: Node) -> dict[str, Build]:
-    """Make the digest of each build follow those of its bases in the project. `builds` is by image name."""
+def include_base_digests(builds: dict[str, Build], services: Node) -> dict[str, Build]:
+    """Return the builds, by image name, with digests that include those of their base images in the project."""
     bases = {name: [it for it in build.needs if builds.get(it, build) != build] for name, build in builds.items()}
     try:
         order = list(graphlib.TopologicalSorter(bases).static_order())
@@ -106,7 +110,7 @@ def with_bases(builds: dict[str, Build], services: Node) -> dict[str, Build]:
 
 
 def image_of(name: str, service: Node, project: Project) -> str:
-    """The name of a service's image. Raises ComposeError."""
+    """Return the name of a service's image. Raises ComposeError."""
     if service["image"]:
         return str(service.get("image"))
     if service["build"].value is not None:
@@ -115,27 +119,27 @@ def image_of(name: str, service: Node, project: Project) -> str:
     raise service.error(f"the service needs an image{hint}")
 
 
-def _context(build: Node) -> Context:
+def _read_context(build: Node) -> Context:
     folder = build.get("context")
     if build["dockerfile_inline"] and build["dockerfile"]:
         raise build["dockerfile"].error("a build cannot have both dockerfile and dockerfile_inline; remove one")
     path = os.path.normpath(os.path.join(folder, build.get("dockerfile") or "Dockerfile"))
     if not build["dockerfile"] and not os.path.exists(path) and os.path.exists(os.path.join(folder, "dockerfile")):
         path = os.path.join(folder, "dockerfile")
-    recipe = build.get("dockerfile_inline", "").encode() or _read(path)
+    recipe = build.get("dockerfile_inline", "").encode() or _read_file(path)
     is_inside = path.startswith(os.path.join(folder, "")) and not build["dockerfile_inline"]
     ignore = next(filter(os.path.isfile, (f"{path}.dockerignore", os.path.join(folder, ".dockerignore"))), None)
-    rules = rules_of(decode(_read(ignore), ignore)) if ignore else []
+    rules = rules_of(decode_text(_read_file(ignore), ignore)) if ignore else []
     name = os.path.relpath(path, folder) if is_inside else OWN_DOCKERFILE
     return Context(folder, name, recipe, rules, "" if build["dockerfile_inline"] else path)
 
 
-def _read(path: str) -> bytes:
+def _read_file(path: str) -> bytes:
     with open(path, "rb") as file:
         return file.read()
 
 
-def _arguments(build: Node, objects: Objects) -> list[str]:
+def _list_arguments(build: Node, objects: Objects) -> list[str]:
     variables = objects.project.request.variables
     values = {name: variables.get(name) if node.value is None else node.value for name, node in build["args"].items()}
     found = [f"--build-arg={name}={value}" for name, value in sorted(values.items()) if value is not None]
@@ -153,15 +157,18 @@ def _arguments(build: Node, objects: Objects) -> list[str]:
         if source.startswith("service:") and services.has(other := source.removeprefix("service:")):
             source = f"docker-image://{image_of(other, services[other], objects.project)}"
         if not is_url(source):
-            raise node.error("a further context is an image, a URL or an active service; move files into the context")
+            raise node.error(
+                "an additional context must be an image, a URL or an active service; move local files into the build "
+                "context"
+            )
         found.append(f"--build-context={name}={source}")
     return found
 
 
-def _secrets(build: Node, objects: Objects, environment: dict[str, str]) -> list[str]:
+def _translate_secrets(build: Node, objects: Objects, environment: dict[str, str]) -> list[str]:
     found = []
     for item in build["secrets"]:
-        entry = objects.declared("secrets", item.get("source", ""), item)
+        entry = objects.find_declaration("secrets", item.get("source", ""), item)
         name = entry.get("environment")
         if not entry["file"] and name not in objects.project.request.variables:
             raise item.error(f"{name} is not set" if name else "a build secret needs a file or an environment variable")

@@ -1,4 +1,4 @@
-"""Tells which paths of a build context a Dockerfile can read. In doubt, it can read all of them."""
+"""Finds which paths of a build context a Dockerfile can read. In doubt, it can read all of them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def find_patterns(dockerfile: bytes) -> list[str]:
     found: list[str] = []
     for verb, flags, rest in re.findall(r"(?im)^\s*(?:ONBUILD\s+)?(COPY|ADD|RUN)\s+((?:--\S+\s+)*)(.*)", text):
         if verb.upper() == "RUN":
-            found += _find_mounted(flags)
+            found += _find_mounted_sources(flags)
         elif "--from=" not in flags:
             found += _split_sources(rest.strip())
     return [
@@ -28,7 +28,7 @@ def find_patterns(dockerfile: bytes) -> list[str]:
     ]
 
 
-def _find_mounted(flags: str) -> Iterator[str]:
+def _find_mounted_sources(flags: str) -> Iterator[str]:
     for mount in re.findall(r"--mount=(\S+)", re.sub("[\"']", "", flags)):
         settings = dict(word.partition("=")[::2] for word in mount.split(","))
         if settings.get("type", "bind") == "bind" and "from" not in settings:
@@ -45,5 +45,5 @@ def _split_sources(arguments: str) -> list[str]:
 
 
 def is_copied(path: str, patterns: list[str]) -> bool:
-    """Whether a pattern names this path, a folder around it, or something inside it."""
+    """Return whether a pattern names this path, a folder around it, or something inside it."""
     return any(it == _ALL or all(map(fnmatchcase, path.split("/"), it.split("/"))) for it in patterns)

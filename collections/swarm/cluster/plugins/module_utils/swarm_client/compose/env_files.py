@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from .nodes import ComposeError, Findings, Node
 from .request import DOT_ENV, SHELL, Request
-from .variables import entries_of, env_file, raw_env_file, references_in
+from .variables import env_file, find_references, parse_entries, parse_raw_env_file
 
 
 @dataclass(frozen=True)
@@ -41,24 +41,27 @@ class EnvFiles:
     def __init__(self, services: Node, request: Request, findings: Findings) -> None:
         self._request, self._findings = request, findings
         entries = [it for _name, service in services.items() for it in service["env_file"] if it["path"]]
-        self._members = self._shared_out(entries) if request.stored else {}
-        self._interpolated = references_in(request.compose_text()) if request.stored else set()
+        self._members = self._assign_stored_variables(entries) if request.stored else {}
+        self._interpolated = find_references(request.join_sources()) if request.stored else set()
         self.handed: set[str] = set()
         """The stored variables that a service has got."""
         self.notes: list[str] = []
         self.replaced: dict[str, list[str]] = {}
         """By service: a message for each missing file whose variables have been imported."""
         self.origins: dict[str, EnvOrigins] = {}  # by service
-        self.named = set(map(self._name, entries))
+        self.named = set(map(self._name_file, entries))
 
-    def _name(self, entry: Node) -> str:
+    def _name_file(self, entry: Node) -> str:
         return os.path.relpath(entry.get("path"), self._request.folder)
 
-    def _shared_out(self, entries: list[Node]) -> dict[str, list[str]]:
+    def _assign_stored_variables(self, entries: list[Node]) -> dict[str, list[str]]:
+        """Return the names of the stored variables that belong to each env file."""
         stored = self._request.stored
-        found = {file: [name for name in stored if file in stored[name].files] for file in map(self._name, entries)}
+        found = {
+            file: [name for name in stored if file in stored[name].files] for file in map(self._name_file, entries)
+        }
         required = [it for it in entries if it.get("required", True)]
-        missing = {self._name(it) for it in required if self._request.lacks(it.get("path"))}
+        missing = {self._name_file(it) for it in required if self._request.lacks_file(it.get("path"))}
         takers = [DOT_ENV] if DOT_ENV in found else [file for file in found if found[file] or file in missing]
         if len(takers) == 1:
             [file] = takers
@@ -68,7 +71,9 @@ class EnvFiles:
         return found
 
     def read(self, name: str, service: Node, variables: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-        """The variables of a service's files, and a message for each file that may lack some. Raises ComposeError."""
+        """Return the variables of a service's files, and a message for each file that may lack some.
+
+        Raises ComposeError."""
         found: dict[str, str] = {}
         blanks = []
         notes: dict[str, str] = {}  # by variable, about the last file that gives it
@@ -76,30 +81,30 @@ class EnvFiles:
         for entry in service["env_file"]:
             if not entry["path"]:
                 raise entry.error("the entry needs a path")
-            file, members = self._request.shown(entry.get("path")), self._members.get(self._name(entry), [])
-            data = self._content(entry, members)
+            file, members = self._request.shorten_path(entry.get("path")), self._members.get(self._name_file(entry), [])
+            data = self._read_content(entry, members)
             if not members and not (data or b"").strip():
-                blanks.append(entry.says(f"{file} is {'missing' if data is None else 'empty'}"))
+                blanks.append(entry.locate_message(f"{file} is {'missing' if data is None else 'empty'}"))
             elif data is None and any(self._request.stored[it].files for it in members):
-                self.replaced.setdefault(name, []).append(entry.says(f"{file} is missing"))
+                self.replaced.setdefault(name, []).append(entry.locate_message(f"{file} is missing"))
             elif data is None:
-                blanks.append(entry.says(f"{file} is missing and has never been imported"))
+                blanks.append(entry.locate_message(f"{file} is missing and has never been imported"))
             if self._request.stack_file or entry["format"]:
-                own, references = raw_env_file(data or b"", file, variables), {}
+                own, references = parse_raw_env_file(data or b"", file, variables), {}
             else:
                 own = env_file(data or b"", file, ChainMap(dict(variables), found), self._findings)
                 references = _find_references(data or b"", file)
-            taken = self._take_stored(name, entry, own, members)
+            taken = self._take_stored_values(name, entry, own, members)
             found.update(own | taken)
             notes |= {key: self._describe_difference(key, entry, own, taken) for key in own | taken}
-            origins.files.append(self._name(entry))
+            origins.files.append(self._name_file(entry))
             for key in (it for it in own | taken if not service["environment"].has(it)):
-                origins.entries[key] = EnvEntry(self._name(entry), key in taken, references.get(key, ()))
+                origins.entries[key] = EnvEntry(self._name_file(entry), key in taken, references.get(key, ()))
         self.notes += filter(None, notes.values())
         return found, blanks
 
-    def _content(self, entry: Node, members: list[str]) -> bytes | None:
-        is_missing = self._request.lacks(entry.get("path"))
+    def _read_content(self, entry: Node, members: list[str]) -> bytes | None:
+        is_missing = self._request.lacks_file(entry.get("path"))
         try:
             return self._request.content(entry["path"])
         except ComposeError as error:
@@ -107,11 +112,13 @@ class EnvFiles:
                 return None
             if not is_missing:
                 raise
-            command = f"swarm env import FILE --for {self._name(entry)}"
-            raise ComposeError(f"{error}. The cluster can stand in for it after `{command}`.") from None
+            command = f"swarm env import FILE --for {self._name_file(entry)}"
+            raise ComposeError(
+                f"{error}. To deploy without the file, store its variables in the cluster with `{command}`."
+            ) from None
 
-    def _take_stored(self, service: str, entry: Node, own: dict[str, str], members: list[str]) -> dict[str, str]:
-        request, file = self._request, self._name(entry)
+    def _take_stored_values(self, service: str, entry: Node, own: dict[str, str], members: list[str]) -> dict[str, str]:
+        request, file = self._request, self._name_file(entry)
         known = [name for name in own if name in request.stored]
         taken = {name: self.choose_value(name, file) for name in (*members, *(known if file == DOT_ENV else ()))}
         self.handed.update(taken)
@@ -120,10 +127,14 @@ class EnvFiles:
         return taken
 
     def _describe_difference(self, name: str, entry: Node, own: dict[str, str], taken: dict[str, str]) -> str:
-        file, stored = self._name(entry), self._request.stored.get(name)
+        file, stored = self._name_file(entry), self._request.stored.get(name)
         if file == DOT_ENV or stored is None or own.get(name, stored.value) == stored.value:
             return ""
-        verdict = f"the value in {file} is not used" if name in taken else f"{file} counts for its services"
+        verdict = (
+            f"the value in {file} is not used"
+            if name in taken
+            else f"services with this env_file use the value in {file}"
+        )
         return f"{name} differs in {file} and the cluster; {verdict}."
 
     def choose_value(self, name: str, file: str) -> str:
@@ -135,7 +146,7 @@ class EnvFiles:
         usable = [values for source, values in layers.items() if source != SHELL or name in self._interpolated]
         value = next(values[name] for values in usable if name in values)
         if layers[SHELL].get(name, value) != value:
-            self.notes.append(f"{name}: as in Compose, the value from {SHELL} does not count for env_file {file}.")
+            self.notes.append(f"{name}: as in Compose, the value from {SHELL} is not used for env_file {file}.")
         return value
 
 
@@ -143,5 +154,5 @@ def _find_references(data: bytes, file: str) -> dict[str, tuple[str, ...]]:
     """Return the ${NAME}s in each entry. A $NAME without braces may be the rest of a password."""
     return {
         name: tuple(re.findall(r"\$\{(\w+)", (template or "").replace("$$", "")))
-        for _line, name, template in entries_of(data, file)
+        for _line, name, template in parse_entries(data, file)
     }

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from .nodes import ComposeError, Findings
 from .services import SWARM_TEMPLATE
-from .variables import entries_of, raw_env_file, substitute
-from .yaml_text import decode
+from .variables import parse_entries, parse_raw_env_file, substitute_variables
+from .yaml_text import decode_text
 
 
 def imported(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict[str, str]:
-    """The values that Compose would read, but without this machine's environment. Raises ComposeError."""
-    found = _raw(data, file) if raw else _as_compose(data, file, warnings)
+    """Return the values that Compose would read, but without this machine's environment. Raises ComposeError."""
+    found = _parse_raw_file(data, file) if raw else _parse_compose_dialect(data, file, warnings)
     settings = [name for name in found if name.startswith("COMPOSE_")]
     if settings:
         warnings.append(
@@ -24,35 +24,38 @@ def imported(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict[str
     return {name: value for name, value in found.items() if name not in settings}
 
 
-def _raw(data: bytes, file: str) -> dict[str, str]:
-    for number, line in enumerate(decode(data, file).split("\n"), 1):
+def _parse_raw_file(data: bytes, file: str) -> dict[str, str]:
+    for number, line in enumerate(decode_text(data, file).split("\n"), 1):
         if line.strip() and not line.lstrip().startswith("#") and "=" not in line:
             raise ComposeError(f"{file}:{number}: the line is not NAME=VALUE")
-    return raw_env_file(data, file, {})
+    return parse_raw_env_file(data, file, {})
 
 
-def _as_compose(data: bytes, file: str, warnings: list[str]) -> dict[str, str]:
-    """What follows a $ may be the rest of a password, and a line without = may be a part of a key. Name neither."""
+def _parse_compose_dialect(data: bytes, file: str, warnings: list[str]) -> dict[str, str]:
+    """Parse an env file as Compose does.
+
+    Messages quote neither the text after a $, which may be the rest of a password, nor a line without =, which may be a
+    part of a key."""
     found: dict[str, str] = {}
     findings = Findings()
-    for line, name, template in entries_of(data, file):
+    for line, name, template in parse_entries(data, file):
         if template is None:
             findings.errors.append(f"{file}:{line}: the line is not NAME=VALUE")
             continue
         if name in found:
-            warnings.append(f"{file}:{line}: {name} is set again, and this value counts")
-        found[name] = _filled(f"{file}:{line}: {name}", template, found, findings)
+            warnings.append(f"{file}:{line}: {name} is set again, and the last value is used")
+        found[name] = _expand_variables(f"{file}:{line}: {name}", template, found, findings)
     findings.stop_if_refused()
     warnings += findings.warnings
     return found
 
 
-def _filled(place: str, template: str, earlier: Mapping[str, str], findings: Findings) -> str:
-    def unset(_name: str) -> None:
+def _expand_variables(place: str, template: str, earlier: Mapping[str, str], findings: Findings) -> str:
+    def reject_unset_variable(_name: str) -> None:
         raise ValueError
 
     try:
-        value = substitute(template, earlier, unset)
+        value = substitute_variables(template, earlier, reject_unset_variable)
     except ValueError:
         findings.errors.append(
             f"{place}: a $ does not name a variable of an earlier line. If the $ is a part of the value, put the value "
@@ -62,9 +65,12 @@ def _filled(place: str, template: str, earlier: Mapping[str, str], findings: Fin
         return ""
     if SWARM_TEMPLATE.search(value):
         findings.errors.append(
-            f"{place}: a stored value is never a template, so tasks would get its braces. Move the line to the "
-            f"service's environment in the compose file. To store it as text, import with --raw (raw in Ansible)."
+            f"{place}: templates are not expanded in a stored value, so tasks would get the braces as text. Move the "
+            "line to the service's environment in the compose file. To store it as text, import with --raw (raw in "
+            "Ansible)."
         )
     if "$" in template.replace("$$", ""):
-        findings.warnings.append(f"{place} is stored with its variables filled in, and will not follow them")
+        findings.warnings.append(
+            f"{place} refers to variables, which are expanded once, at import; later changes to them do not update it"
+        )
     return value

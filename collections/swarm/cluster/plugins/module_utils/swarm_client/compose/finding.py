@@ -15,6 +15,7 @@ from .request import CLUSTER, DOT_ENV, SHELL, Layers, Request
 
 NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
+_OTHER_NAME = re.compile(r"(docker-)?compose[._-].+\.ya?ml")
 Recall = Callable[[str], Variables]
 """Returns the variables that the cluster keeps for a stack."""
 
@@ -24,7 +25,7 @@ def completed(
 ) -> Request:
     """Fill in what a request leaves empty. The search for files goes upward from `start`. Raises ComposeError.
 
-    The files, the name and the profiles are chosen before `recall` is asked, so no stored variable has a say."""
+    The files, the name and the profiles are chosen before `recall` is called, so no stored variable affects them."""
     shell = request.variables
     if not env_files and shell.get("COMPOSE_ENV_FILES", ".env").strip(",") == "":
         raise ComposeError("COMPOSE_ENV_FILES is empty; name the files in it, or unset it")
@@ -35,23 +36,25 @@ def completed(
     if not sources:  # The nearest `.env` may name the files. Its values count before those of the project's.
         near = replace(request, folder=request.folder or start)
         folders = [near.folder] if reads_env else []
-        variables = near.with_layers(_layers(near, shell, paths, folders, {}, Findings()), {}).variables
-        sources = [*(_named_files(variables, start) or _found_files(near.folder))]
+        variables = near.apply_layers(_read_layers(near, shell, paths, folders, {}, Findings()), {}).variables
+        sources = [*(_list_named_files(variables, start) or _find_default_files(near.folder, start))]
     first = next((os.path.dirname(source) for source in sources if isinstance(source, str)), start)
     request = replace(request, sources=sources, folder=request.folder or first, is_searched=not request.sources)
     folders = list(dict.fromkeys([*folders, request.folder])) if reads_env else []
-    request = _with_settings(request.with_layers(_layers(request, shell, paths, folders, {}, Findings()), {}))
+    request = _apply_compose_settings(
+        request.apply_layers(_read_layers(request, shell, paths, folders, {}, Findings()), {})
+    )
     name = outline(request)[0] if recall else ""
     stored = recall(name) if recall and name else {}
-    return request.with_layers(_layers(request, shell, paths, folders, stored, findings), stored)
+    return request.apply_layers(_read_layers(request, shell, paths, folders, stored, findings), stored)
 
 
 def with_stored(request: Request, stored: Variables) -> Request:
-    """For a stack file, which has no `.env`."""
-    return request.with_layers(_layers(request, request.variables, [], [], stored, Findings()), stored)
+    """Return the request with the stored variables. This is for a stack file, which has no `.env`."""
+    return request.apply_layers(_read_layers(request, request.variables, [], [], stored, Findings()), stored)
 
 
-def _layers(
+def _read_layers(
     request: Request,
     shell: Mapping[str, str],
     paths: Sequence[Node],
@@ -59,18 +62,23 @@ def _layers(
     stored: Variables,
     findings: Findings,
 ) -> Layers:
-    """The cluster ranks below the env files that the user has named, and above the `.env` of the folders."""
+    """Return the variables of each source, in order of precedence.
+
+    The cluster ranks below the env files that the user has named, and above the `.env` of the folders."""
     cluster = {name: it.value for name, it in stored.items()}
     if paths:
-        files = ", ".join(request.shown(path.value) for path in paths)
-        return {SHELL: shell, files: request.variables_in(paths, shell, findings, below=cluster), CLUSTER: cluster}
+        files = ", ".join(request.shorten_path(path.value) for path in paths)
+        return {SHELL: shell, files: request.read_variables(paths, shell, findings, below=cluster), CLUSTER: cluster}
     local: dict[str, str] = {}
     for folder in folders:
-        local = request.variables_in(request.env_files([], folder), {**local, **cluster, **shell}, findings) | local
+        local = (
+            request.read_variables(request.choose_env_files([], folder), {**local, **cluster, **shell}, findings)
+            | local
+        )
     return {SHELL: shell, CLUSTER: cluster, DOT_ENV: local}
 
 
-def _with_settings(request: Request) -> Request:
+def _apply_compose_settings(request: Request) -> Request:
     variables = request.variables
     if not request.name and variables.get("COMPOSE_PROJECT_NAME") == "":
         raise ComposeError("COMPOSE_PROJECT_NAME is empty; name the stack in it, or unset it")
@@ -84,7 +92,7 @@ def _with_settings(request: Request) -> Request:
 
 
 def working_folder() -> str:
-    """The path by which the shell has reached this folder. Compose keeps its links, for names and for `..`."""
+    """Return the working folder as the shell names it. Compose keeps its symbolic links, for names and for `..`."""
     logical = os.environ.get("PWD", "")
     with contextlib.suppress(OSError):
         if os.path.isabs(logical) and os.path.samefile(os.path.normpath(logical), "."):
@@ -92,7 +100,7 @@ def working_folder() -> str:
     return os.getcwd()
 
 
-def _named_files(variables: Mapping[str, str], start: str) -> list[str]:
+def _list_named_files(variables: Mapping[str, str], start: str) -> list[str]:
     if "COMPOSE_FILE" not in variables:
         return []
     names = variables["COMPOSE_FILE"].split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
@@ -101,14 +109,31 @@ def _named_files(variables: Mapping[str, str], start: str) -> list[str]:
     return [os.path.normpath(os.path.join(start, name)) for name in names]
 
 
-def _found_files(start: str) -> list[str]:
-    folder = start
-    while not (found := _first(folder, NAMES)):
+def _find_default_files(project_folder: str, start: str) -> list[str]:
+    folder = project_folder
+    while not (found := _find_first_file(folder, NAMES)):
         if folder == os.path.dirname(folder):
-            raise ComposeError(f"there is no compose.yaml or docker-compose.yml in {start} or above it")
+            hint = _suggest_other_files(project_folder, start)
+            raise ComposeError(f"there is no compose.yaml or docker-compose.yml in {project_folder} or above it{hint}")
         folder = os.path.dirname(folder)
-    return [*found, *_first(folder, OVERRIDES)]
+    return [*found, *_find_first_file(folder, OVERRIDES)]
 
 
-def _first(folder: str, names: Sequence[str]) -> list[str]:
+def _suggest_other_files(folder: str, start: str) -> str:
+    """Return advice that lists files such as docker-compose.prod.yml, relative to `start`; "" if there are none."""
+    try:
+        names = sorted(filter(_OTHER_NAME.fullmatch, os.listdir(folder)))
+    except OSError:
+        return ""
+    paths = [os.path.join(folder, name) for name in names]
+    files = [os.path.relpath(path, start) for path in paths if os.path.isfile(path)]
+    if not files:
+        return ""
+    return (
+        f". The folder has compose files with other names: {', '.join(files)}. "
+        "Choose one with -f, as in `swarm -f FILE deploy`, or set COMPOSE_FILE=FILE in .env."
+    )
+
+
+def _find_first_file(folder: str, names: Sequence[str]) -> list[str]:
     return [path for path in (os.path.join(folder, name) for name in names) if os.path.isfile(path)][:1]

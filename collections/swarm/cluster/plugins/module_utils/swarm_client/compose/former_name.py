@@ -18,8 +18,8 @@ from .project import Project, load
 Keys = tuple[str, ...]
 
 
-def former_values(project: Project) -> list[FormerValue]:
-    """The values that the files give only if the variable has the name that the stack's name has replaced."""
+def find_former_values(project: Project) -> list[FormerValue]:
+    """Return the values that the files give only if COMPOSE_PROJECT_NAME keeps its value from the environment."""
     name = project.replaced_name
     if name is None:
         return []
@@ -27,26 +27,28 @@ def former_values(project: Project) -> list[FormerValue]:
         former = load(replace(project.request, name=project.name, opened=[]), Findings(), name_variable=name)
     except ComposeError:  # no release has deployed these files
         return []
-    present = {(keys, node.value) for keys, node in _texts(project.document, ())}
+    present = {(keys, node.value) for keys, node in _list_texts(project.document, ())}
     return [
         FormerValue(
-            place=replace(node, key=".".join(keys)).says(""), name=name, spellings=_spellings(keys, node, project)
+            place=replace(node, key=".".join(keys)).locate_message(""),
+            name=name,
+            spellings=_list_spellings(keys, node, project),
         )
-        for keys, node in _texts(former.document, ())
+        for keys, node in _list_texts(former.document, ())
         if (keys, node.value) not in present and keys != ("name",)
     ]
 
 
-def _texts(node: Node, keys: Keys) -> Iterator[tuple[Keys, Node]]:
+def _list_texts(node: Node, keys: Keys) -> Iterator[tuple[Keys, Node]]:
     if isinstance(node.value, str):
         yield keys, node
     for item in node:
-        yield from _texts(item, keys)
+        yield from _list_texts(item, keys)
     for key, part in node.items():
-        yield from _texts(part, (*keys, key))
+        yield from _list_texts(part, (*keys, key))
 
 
-def _spellings(keys: Keys, node: Node, project: Project) -> list[str]:
+def _list_spellings(keys: Keys, node: Node, project: Project) -> list[str]:
     if keys[-2] in ("environment", "labels"):
         return [f"{keys[-1]}={node.value}"]
     if keys[-1] == "image":

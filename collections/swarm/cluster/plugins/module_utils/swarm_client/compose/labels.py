@@ -19,7 +19,7 @@ from .nodes import Findings, Node
 from .objects import Objects
 
 
-def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str, str]]:
+def translate_labels(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str, str]]:
     """Return the labels of the service and of its containers. Adds the secrets that they name to `objects`."""
     findings = objects.findings
     own, plain = dict(service["deploy"]["labels"].items()), dict(service["labels"].items())
@@ -32,7 +32,7 @@ def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str
             findings.refuse(node, f"deploy.labels gives the label {name} another value; remove one of them")
     _check_names(own.items(), Place.SERVICE, findings)
     _check_names(((name, node) for name, node in plain.items() if name not in misplaced), Place.TASK, findings)
-    for labels, place in _labels_around(service, objects):
+    for labels, place in _list_other_labels(service, objects):
         _check_names(labels.items(), place, findings)
     if SCRATCH in own:
         _check_scratch(own[SCRATCH], findings)
@@ -40,13 +40,13 @@ def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str
     for node in (own[name] for name in list_naming_labels("secret", own)):
         for key in (word.strip() for word in (node.value or "").split(",")):
             if declared.has(key):
-                objects.blob("secrets", key, declared[key])
+                objects.add_blob("secrets", key, declared[key])
     for name in list_naming_labels("config", own):
         objects.add_page(own[name].value or "")
-    return objects.labels(service.holding(own)), objects.labels(service.holding(plain))
+    return objects.make_labels(service.replace_value(own)), objects.make_labels(service.replace_value(plain))
 
 
-def warn_about_replaced(service: Node, params: dict[str, Any], objects: Objects) -> None:
+def warn_about_replaced_labels(service: Node, params: dict[str, Any], objects: Objects) -> None:
     """Warn about a label that another key of the service replaces, as `ports` and `depends_on` can. `params` are the
     service's finished options."""
     final = with_label_options(params, {})["labels"]
@@ -63,7 +63,7 @@ def _is_for_the_service(name: str) -> bool:
     return label is not None and not label.is_internal and TABLE.find(name, Place.TASK) is None
 
 
-def _labels_around(service: Node, objects: Objects) -> Iterator[tuple[Node, Place]]:
+def _list_other_labels(service: Node, objects: Objects) -> Iterator[tuple[Node, Place]]:
     """Yield the labels of the service's build and mounts, and of the project's other objects."""
     yield service["build"]["labels"], Place.IMAGE
     for mount in service["volumes"]:
@@ -90,4 +90,4 @@ def _check_names(labels: Iterable[tuple[str, Node]], place: Place, findings: Fin
 def _check_scratch(node: Node, findings: Findings) -> None:
     words = [word.strip() for word in (node.value or "").split(",")]
     if not all(word == "all" or word.startswith("/") for word in words):
-        findings.refuse(node, "write all, or absolute paths in the container with commas between them")
+        findings.refuse(node, "the value must be all, or a comma-separated list of absolute paths in the container")

@@ -1,7 +1,7 @@
 """Translates the mounts of paths that exist only on the user's machine.
 
-A merged or data folder becomes a volume. A file or a small read-only folder travels as configs, which every manager
-has. All other files travel in an image.
+A merged or data folder becomes a volume. A file or a small read-only folder is sent as configs, which every manager
+has. All other files are sent in an image.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from .folder_files import GitFailed, Selection, files_in, first_not_checked_out
 from .folder_kinds import Folder, Folders, Recall, is_inside, source_of
 from .nodes import Node
 from .objects import Objects
-from .order import in_cluster
-from .placeholders import placeholders
+from .order import to_cluster_name
+from .placeholders import describe_placeholders
 
 MOST_CONFIGS, MOST_CONFIG_BYTES = 100, 4 * 2**20
 """For one folder. Configs live in the raft log and in every manager's memory."""
@@ -31,7 +31,9 @@ Entry = dict[str, Any]
 
 
 class LocalPaths:
-    """`images` collects the digest and the files of what travels in images, by path. `gaps` collects the mounts that
+    """Translates the local mounts of one project.
+
+    `images` collects the digest and the files of what is sent in images, by path. `gaps` collects the mounts that
     lack files on this machine."""
 
     def __init__(self, objects: Objects, recall: Recall) -> None:
@@ -43,7 +45,7 @@ class LocalPaths:
         self._selections: dict[str, Selection] = {}  # of the merged roots, by path
 
     def translate(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
-        """The mounts and the configs that stand for one mount. Raises ComposeError."""
+        """Return the mounts and the configs that replace one bind mount. Raises ComposeError."""
         folder = self.folders.all.get(source_of(item, self._objects.project))
         for key in (key for key in ("propagation", "recursive") if item["bind"][key]):
             self._objects.findings.warn(item, f"{key} is ignored: only a path on the hosts is a bind mount")
@@ -51,7 +53,11 @@ class LocalPaths:
         if folder and folder.kind == MERGED:
             advice = f"for a volume that gets none of its files, label the service `{folder.how_to_label(DATA)}`"
         try:
-            return self._folder(folder, item, service) if folder and folder.uses else self._file(item, service)
+            return (
+                self._translate_folder(folder, item, service)
+                if folder and folder.uses
+                else self._translate_file(item, service)
+            )
         except OSError as error:
             remedy = f"; {advice}" if folder and folder.kind == MERGED else ""
             raise item.error(f"cannot read {error.filename}: {error.strerror}{remedy}") from None
@@ -60,10 +66,10 @@ class LocalPaths:
         except CannotTravel as error:
             raise item.error(str(error)) from None
         except GitFailed as error:
-            raise item.error(f"cannot tell which files of {item['source'].text} git ignores: {error}") from None
+            raise item.error(f"cannot determine which files of {item['source'].text} git ignores: {error}") from None
 
-    def described(self) -> list[ProjectFolder]:
-        """For the plan: the roots that services use, and the content in images."""
+    def describe_folders(self) -> list[ProjectFolder]:
+        """Describe for the plan the root folders that services use, and the content that is sent in images."""
         found: dict[str, ProjectFolder] = {}
         for folder in sorted((it for it in self.folders.all.values() if it.uses), key=lambda it: it.source):
             subject = self.folders.root_of(folder) if folder.has_volume else folder
@@ -77,7 +83,7 @@ class LocalPaths:
                 writers=folder.writers,
                 labelled=bool(subject.label),
                 has_files=any(files_in(subject.source)),
-                place=folder.uses[0][1].says(""),
+                place=folder.uses[0][1].locate_message(""),
                 digest=digest,
                 listing=files.listing if isinstance(files, MergedFiles) else {},
                 behind=self._selections.get(subject.path, Selection()).behind,
@@ -92,23 +98,23 @@ class LocalPaths:
     def list_outer_copies(self) -> dict[str, str]:
         """Return the place of each mounted folder that lies outside of the project and has no volume, by path."""
         copies = [it for it in self.folders.all.values() if it.uses and not it.has_volume]
-        return {it.path: it.uses[0][1].says("") for it in copies if it.path.startswith(("../", "~/"))}
+        return {it.path: it.uses[0][1].locate_message("") for it in copies if it.path.startswith(("../", "~/"))}
 
-    def _file(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+    def _translate_file(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
         source = source_of(item, self._objects.project)
         self._files.add(source)
         if not item["read_only"]:
             message = f"{item['source'].text} is a single file, so it is read-only; add :ro"
             self._objects.findings.warn(item, message, fact="single file")
         if source in self._objects.project.stand_ins:
-            return [], [self._config(item, source, item.get("target"))]
+            return [], [self._add_config(item, source, item.get("target"))]
         self._note_gaps(item, service, *os.path.split(os.path.realpath(source)))
         if os.path.getsize(source) <= LARGEST["config"]:
-            return [], [self._config(item, source, item.get("target"))]
-        mount = self._image(item, os.path.relpath(source, self._request.folder), [])
+            return [], [self._add_config(item, source, item.get("target"))]
+        mount = self._make_image_mount(item, os.path.relpath(source, self._request.folder), [])
         return [{**mount, "readonly": True, "subpath": os.path.basename(os.path.realpath(source))}], []
 
-    def _folder(self, folder: Folder, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+    def _translate_folder(self, folder: Folder, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
         if not folder.kind:  # it was refused
             return [], []
         target = posixpath.normpath(item.get("target"))
@@ -119,48 +125,51 @@ class LocalPaths:
         below = [it for it in map(posixpath.normpath, taken) if it != target and is_inside(it, target)]
         # A bind mount shows the volumes inside it too, unless another mount covers them.
         nested = [
-            self._volume(root, f"{target}/{path}", item, service)
+            self._make_volume_mount(root, f"{target}/{path}", item, service)
             for path, root in sorted(inner.items())
             if not any(is_inside(f"{target}/{path}", it) for it in below)
         ]
         if folder.kind != DATA and (absent := first_not_checked_out(folder.source)):
             text = f"the sparse checkout lacks {shown(os.path.relpath(absent, self._request.folder))}"
-            self._note(item, service, target, text, is_odd=True)
+            self._add_gap(item, service, target, text, is_odd=True)
         stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if folder.has_volume:
-            return [self._volume(folder, target, item, service), *nested], []
+            return [self._make_volume_mount(folder, target, item, service), *nested], []
         if not inner and not any(files_in(folder.source)):
             self._note_emptiness(item, service, target, folder)
         is_image = os.path.isdir(folder.source) and (folder.writers or folder.label or folder.is_deployed)
-        files = None if is_image else _few_files(folder.source, list(inner))
+        files = None if is_image else _list_config_files(folder.source, list(inner))
         if files is None:
             for path in stand_ins:
                 self._warn_of_own_env_file(item, path, folder, below)
-            mount = self._image(item, folder.path, list(inner))
+            mount = self._make_image_mount(item, folder.path, list(inner))
             self._note_gaps(item, service, folder.source, *self.images[folder.path][1].paths[1:])
             return [mount, *nested], []
         if os.path.isdir(folder.source):
-            self._note_gaps(item, service, folder.source, *files, *_empty_folders(folder.source, list(inner)))
+            self._note_gaps(item, service, folder.source, *files, *_list_empty_folders(folder.source, list(inner)))
         # A bind mount hides what the image has in that folder. An empty tmpfs below the files does the same.
         empty = {"type": "tmpfs", "target": item.get("target"), "tmpfs_mode": "755"}
         files = sorted({*files, *(os.path.relpath(it, folder.source) for it in stand_ins)}) if stand_ins else files
         targets = {os.path.join(folder.source, path): posixpath.join(item.get("target"), path) for path in files}
         visible = {path: at for path, at in targets.items() if not any(is_inside(at, it) for it in below)}
-        return [empty, *nested], [self._config(item, path, at) for path, at in visible.items()]
+        return [empty, *nested], [self._add_config(item, path, at) for path, at in visible.items()]
 
     def _warn_of_own_env_file(self, item: Node, path: str, folder: Folder, covered: list[str]) -> None:
         """Warn that a folder's image has this machine's version of an env file, unless another mount covers it."""
         file = shown(os.path.relpath(path, self._request.folder))
         target = posixpath.join(item.get("target"), os.path.relpath(path, folder.source))
         if target not in covered:
-            fact = f"{target} is as on this machine, without the stored variables, because the folder is in an image"
+            fact = (
+                f"{target} is a copy of this machine's file, without the stored variables, because its folder is sent "
+                "as an image"
+            )
             self._objects.findings.warn(item, f"{fact}; also mount {file}:{target}:ro")
 
-    def _volume(self, folder: Folder, target: str, item: Node, service: Node) -> Entry:
+    def _make_volume_mount(self, folder: Folder, target: str, item: Node, service: Node) -> Entry:
         root = self.folders.root_of(folder)
-        labels = {**self._objects.labels(), PATH: root.path, **self._owner(folder)}
+        labels = {**self._objects.make_labels(), PATH: root.path, **self._make_owner_label(folder)}
         if root.kind == MERGED:
-            labels[FILES] = self._merged(root, item)
+            labels[FILES] = self._select_merged_files(root, item)
             selection = self._selections[root.path]
             if not selection.has_files:
                 self._note_emptiness(item, service, target, root)
@@ -177,10 +186,10 @@ class LocalPaths:
         }
         return {key: value for key, value in mount.items() if value}
 
-    def _merged(self, root: Folder, item: Node) -> str:
-        """The digest of the files that travel into a root."""
+    def _select_merged_files(self, root: Folder, item: Node) -> str:
+        """Select the files that are sent into a merged root folder, and return their digest."""
         if root.path not in self._selections:
-            selection = self.folders.selection(root, self._secrets_in(root.source, item))
+            selection = self.folders.selection(root, self._find_secret_files(root.source, item))
             if selection.paths:
                 inner = [os.path.relpath(it.source, root.source) for it in self.folders.roots_in(root)]
                 files = MergedFiles.among(root.source, selection.paths, inner, find_mask(self._request.folder))
@@ -188,8 +197,10 @@ class LocalPaths:
             self._selections[root.path] = selection
         return self.images[root.path][0] if root.path in self.images else NO_FILES
 
-    def _owner(self, folder: Folder) -> dict[str, str]:
-        """A folder that the user has given away or opened to all begins like that in the cluster too."""
+    def _make_owner_label(self, folder: Folder) -> dict[str, str]:
+        """Return the label that copies a folder's owner and mode to its new volume.
+
+        Only a folder that the user has given to another owner or made world-writable gets the label."""
         if not os.path.isdir(folder.source) or (folder.kind == DATA and any(files_in(folder.source))):
             return {}
         status, usual = os.stat(folder.source), os.stat(self._request.folder)
@@ -197,17 +208,19 @@ class LocalPaths:
         is_prepared = ids != "0:0" or status.st_mode & ~usual.st_mode & stat.S_IWOTH
         return {OWNER: f"{ids}:{stat.S_IMODE(status.st_mode) & 0o1777:03o}"} if is_prepared else {}
 
-    def _secrets_in(self, source: str, item: Node) -> list[str]:
+    def _find_secret_files(self, source: str, item: Node) -> list[str]:
         files = (entry.get("file", "") for _key, entry in self._objects.project.document["secrets"].items())
         secrets = sorted({os.path.relpath(file, source) for file in files if file and is_inside(file, source)})
         if secrets:
             self._objects.findings.warn(item, f"the files of secrets are left out: {', '.join(secrets)}")
         return secrets
 
-    def _image(self, item: Node, path: str, mount_points: list[str]) -> Entry:
+    def _make_image_mount(self, item: Node, path: str, mount_points: list[str]) -> Entry:
         source = source_of(item, self._objects.project)
         if path not in self.images:
-            content = Content.of(source, mount_points, self._secrets_in(source, item), find_mask(self._request.folder))
+            content = Content.of(
+                source, mount_points, self._find_secret_files(source, item), find_mask(self._request.folder)
+            )
             self.images[path] = content.digest(path), content
         mount = {"type": CONTENT, "source": self.images[path][0], "target": item.get("target"), "labels": {PATH: path}}
         return {**mount, "readonly": True} if item["read_only"] else mount
@@ -215,32 +228,34 @@ class LocalPaths:
     def _note_emptiness(self, item: Node, service: Node, target: str, folder: Folder) -> None:
         is_missing = not os.path.isdir(folder.source)
         text = f"{shown(folder.path)} {'is missing' if is_missing else 'has no files to send'} on this machine"
-        self._note(item, service, target, text, is_odd=is_missing and not folder.has_volume)
+        self._add_gap(item, service, target, text, is_odd=is_missing and not folder.has_volume)
 
     def _note_gaps(self, item: Node, service: Node, folder: str, *paths: str, target: str = "") -> None:
-        for text in placeholders(folder, paths, self._request.folder):
-            self._note(item, service, target or item.get("target"), text, is_odd=True)
+        for text in describe_placeholders(folder, paths, self._request.folder):
+            self._add_gap(item, service, target or item.get("target"), text, is_odd=True)
 
-    def _note(self, item: Node, service: Node, target: str, text: str, is_odd: bool) -> None:
-        short = in_cluster(service.key.removeprefix("services."))
-        self.gaps.append(Gap(service=short, target=target, place=item.says(""), text=text, is_odd=is_odd))
+    def _add_gap(self, item: Node, service: Node, target: str, text: str, is_odd: bool) -> None:
+        short = to_cluster_name(service.key.removeprefix("services."))
+        self.gaps.append(Gap(service=short, target=target, place=item.locate_message(""), text=text, is_odd=is_odd))
 
-    def _config(self, item: Node, path: str, target: str) -> Entry:
-        config = self._objects.file(item["source"], path, self._objects.project.read_sent_file(item.holding(path)))
+    def _add_config(self, item: Node, path: str, target: str) -> Entry:
+        config = self._objects.add_file(
+            item["source"], path, self._objects.project.read_sent_file(item.replace_value(path))
+        )
         mode = "0555" if path not in self._objects.project.stand_ins and os.stat(path).st_mode & 0o100 else "0444"
         return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode}
 
 
-def _few_files(root: str, skipped: list[str]) -> list[str] | None:
-    """The files below a folder, relative to it; None if configs cannot carry them. Raises OSError."""
+def _list_config_files(root: str, skipped: list[str]) -> list[str] | None:
+    """Return the files below a folder, relative to it; None if they do not fit into configs. Raises OSError."""
 
-    def unreadable(error: OSError) -> None:
+    def raise_read_error(error: OSError) -> None:
         if not isinstance(error, FileNotFoundError):  # it may exist only for the data inside it
             raise error
 
     paths: list[str] = []
     size = 0
-    for count, (folder, folders, names) in enumerate(os.walk(root, onerror=unreadable, followlinks=True)):
+    for count, (folder, folders, names) in enumerate(os.walk(root, onerror=raise_read_error, followlinks=True)):
         folders[:] = sorted(it for it in folders if os.path.relpath(os.path.join(folder, it), root) not in skipped)
         for path in (os.path.join(folder, name) for name in sorted(names)):
             if not os.path.isfile(path) or os.path.getsize(path) > LARGEST["config"]:
@@ -252,7 +267,7 @@ def _few_files(root: str, skipped: list[str]) -> list[str] | None:
     return paths
 
 
-def _empty_folders(root: str, skipped: Sequence[str]) -> list[str]:
-    """Configs leave them out, but one may be a submodule."""
+def _list_empty_folders(root: str, skipped: Sequence[str]) -> list[str]:
+    """Return the empty folders below `root`. Configs leave them out, but an empty folder may be a submodule."""
     empty = (folder for folder, folders, names in os.walk(root) if not folders and not names and folder != root)
     return [path for path in (os.path.relpath(it, root) for it in empty) if path not in skipped]

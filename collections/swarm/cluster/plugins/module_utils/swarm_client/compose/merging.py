@@ -8,7 +8,7 @@ from .nodes import OVERRIDE, RESET, Node
 from .shapes import Fields, Items, Names, Scalar, Shape
 
 
-def merge(old: Node, new: Node, shape: Shape) -> Node:
+def merge_nodes(old: Node, new: Node, shape: Shape) -> Node:
     """Return `new` merged over `old`. Tags stay in the result, because it may be merged over another file."""
     if new.tag:
         return new
@@ -18,26 +18,28 @@ def merge(old: Node, new: Node, shape: Shape) -> Node:
         return replace(new, tag=OVERRIDE) if old.tag else new
     if isinstance(shape, Items) and not shape.whole:
         items = [*old, *new]
-        return old.holding(list({shape.identity(item): item for item in items}.values()) if shape.identity else items)
+        return old.replace_value(
+            list({shape.identity(item): item for item in items}.values()) if shape.identity else items
+        )
     if isinstance(shape, Names) and isinstance(shape.item, Scalar):  # here, a name without a value has a meaning
-        return old.holding({**old.value, **new.value})
+        return old.replace_value({**old.value, **new.value})
     if isinstance(shape, Names) or (isinstance(shape, Fields) and not (shape.replaced and shape.replaced(old, new))):
         entries = dict(old.value)
         for name, part in new.items():
             below = shape.item if isinstance(shape, Names) else shape.keys[name].shape
-            entries[name] = merge(entries[name], part, below) if name in entries else part
-        return old.holding(entries)
+            entries[name] = merge_nodes(entries[name], part, below) if name in entries else part
+        return old.replace_value(entries)
     return new
 
 
-def settled(node: Node) -> Node:
+def resolve_tags(node: Node) -> Node:
     """Remove the tags, and the keys that `!reset` marks."""
     if isinstance(node.value, dict):
-        node = node.holding({name: settled(part) for name, part in node.items() if part.tag != RESET})
+        node = node.replace_value({name: resolve_tags(part) for name, part in node.items() if part.tag != RESET})
     return replace(node, tag="") if node.tag else node
 
 
-def last_per_published_port(service: Node) -> Node:
+def drop_overridden_ports(service: Node) -> Node:
     """Apply the rule of `docker stack deploy`: a later file's port replaces one with the same published port."""
     ports = list(service["ports"])
     last = {(port.get("published"), port.get("protocol", "tcp")): port.file for port in ports}
@@ -46,4 +48,4 @@ def last_per_published_port(service: Node) -> Node:
         for port in ports
         if port.get("published", "0") == "0" or port.file == last[port.get("published"), port.get("protocol", "tcp")]
     ]
-    return service.holding({**service.value, "ports": service["ports"].holding(kept)}) if ports else service
+    return service.replace_value({**service.value, "ports": service["ports"].replace_value(kept)}) if ports else service

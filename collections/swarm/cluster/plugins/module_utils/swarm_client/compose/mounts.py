@@ -25,38 +25,40 @@ _PARSERS = {"size": size, "mode": octal}
 Entry = dict[str, Any]
 
 
-def mounts_of(service: Node, objects: Objects, local: LocalPaths) -> tuple[list[Entry], list[Entry]]:
+def translate_mounts(service: Node, objects: Objects, local: LocalPaths) -> tuple[list[Entry], list[Entry]]:
     """Return a service's mounts, and its references to the configs that carry local files."""
     mounts: list[Entry] = []
     configs: list[Entry] = []
     for item in service["volumes"]:
-        with objects.findings.collecting():
+        with objects.findings.collect_errors():
             if not item["target"]:
                 raise item.error("the entry needs a target")
             own, files = (
-                local.translate(item, service) if is_local(item, objects.project) else ([_mount(item, objects)], [])
+                local.translate(item, service)
+                if is_local(item, objects.project)
+                else ([_translate_mount(item, objects)], [])
             )
             mounts += own
             configs += files
     for item in service["tmpfs"]:
         try:
-            mounts.append(_tmpfs(item.value))
+            mounts.append(_parse_tmpfs(item.value))
         except ValueError as error:
             objects.findings.refuse(item, str(error))
     return mounts, configs
 
 
-def stray_paths(short: str, service: Node, project: Project) -> Iterator[StrayPath]:
-    """The mounts that $PWD leads out of the project's folder. Only a deployment knows whether they are new."""
+def find_stray_paths(short: str, service: Node, project: Project) -> Iterator[StrayPath]:
+    """Yield the mounts whose $PWD path is outside the project's folder. Only a deployment knows if they are new."""
     for item in (it for it in service["volumes"] if it.get("type") == "bind" and not is_local(it, project)):
         if base := item.pwd_base or item["source"].pwd_base:
             relative = os.path.relpath(item.get("source"), base)
             relative = relative if relative.partition("/")[0] in (".", "..") else f"./{relative}"
-            yield StrayPath(service=short, source=item.get("source"), relative=relative, place=item.says(""))
+            yield StrayPath(service=short, source=item.get("source"), relative=relative, place=item.locate_message(""))
 
 
-def ties_to_a_host(mount: Entry) -> bool:
-    """Whether a mount's content exists on one host only."""
+def is_tied_to_host(mount: Entry) -> bool:
+    """Return whether a mount's content exists on one host only."""
     if mount["type"] == "bind":
         return mount["source"] not in _ON_EVERY_HOST
     driver = mount.get("driver_config") or {}
@@ -66,13 +68,13 @@ def ties_to_a_host(mount: Entry) -> bool:
 
 
 def is_plain_volume(mount: Entry) -> bool:
-    """Whether a mount is a named volume that the cluster can manage."""
+    """Return whether a mount is a named volume that the cluster can manage."""
     driver = mount.get("driver_config") or {}
     is_plain = (driver.get("name") or "local") == "local" and not driver.get("options")
     return mount["type"] == "volume" and bool(mount.get("source")) and is_plain
 
 
-def _mount(item: Node, objects: Objects) -> Entry:
+def _translate_mount(item: Node, objects: Objects) -> Entry:
     kind, bind, volume, tmpfs = item.get("type", "volume"), item["bind"], item["volume"], item["tmpfs"]
     if kind in ("npipe", "image") and not objects.stack_file:
         raise item["type"].error(f"a service cannot have a mount of type {kind}; use a volume, or COPY the files")
@@ -95,16 +97,16 @@ def _mount(item: Node, objects: Objects) -> Entry:
         "tmpfs_mode": tmpfs["mode"] and f"{tmpfs.get('mode'):o}",
     }
     if kind == "volume" and item["source"]:
-        declared = objects.declared("volumes", item.get("source"), item)
-        entry["source"] = objects.name(item.get("source"), declared)
+        declared = objects.find_declaration("volumes", item.get("source"), item)
+        entry["source"] = objects.resolve_name(item.get("source"), declared)
         if not declared["external"]:
-            entry["labels"] = {**objects.labels(volume["labels"]), **objects.labels(declared["labels"])}
+            entry["labels"] = {**objects.make_labels(volume["labels"]), **objects.make_labels(declared["labels"])}
         if not declared["external"] and (declared["driver"] or declared["driver_opts"]):
             entry["driver_config"] = {"name": declared.get("driver"), "options": declared.get("driver_opts")}
     return {key: value for key, value in entry.items() if value}
 
 
-def _tmpfs(text: str) -> Entry:
+def _parse_tmpfs(text: str) -> Entry:
     """Parse TARGET[:OPTION,…]. Raises ValueError."""
     target, _colon, options = text.partition(":")
     entry: Entry = {"type": "tmpfs", "target": target}

@@ -7,14 +7,14 @@ from typing import Any
 from ..resources.routes import HOST_LABEL
 from .nodes import Node
 from .objects import Objects
-from .short_syntax import port_range
+from .short_syntax import parse_port_range
 
 ADDRESSES, BOUND_PORTS, ROUTED_PORT = "swarm.publish.addresses", "swarm.publish.ports", "swarm.http.port"
 _EVERYWHERE = (None, "0.0.0.0", "::")
 Entry = dict[str, Any]
 
 
-def networks_of(name: str, service: Node, objects: Objects) -> list[Entry]:
+def translate_networks(name: str, service: Node, objects: Objects) -> list[Entry]:
     """Return a service's networks. Its name is an alias on each."""
     mode = service["network_mode"]
     if mode and mode.value != "default":
@@ -26,21 +26,23 @@ def networks_of(name: str, service: Node, objects: Objects) -> list[Entry]:
         if service["networks"]:
             raise mode.error("a service cannot have both network_mode and networks; remove one")
         return [] if mode.value == "bridge" else [{"name": mode.value, "aliases": [], "driver_opts": None}]
-    others = [] if objects.stack_file else _other_names(service)
+    others = [] if objects.stack_file else _list_other_names(service)
     found = []
     for key, entry in service["networks"].items() or [("default", service["networks"])]:
         aliases = [*entry.get("aliases", []), name]
         aliases += [alias for alias in dict.fromkeys(others) if alias not in aliases]
-        found.append({"name": objects.network(key, entry), "aliases": aliases, "driver_opts": entry.get("driver_opts")})
+        found.append(
+            {"name": objects.add_network(key, entry), "aliases": aliases, "driver_opts": entry.get("driver_opts")}
+        )
     return sorted(found, key=lambda entry: entry["name"])
 
 
-def _other_names(service: Node) -> list[str]:
+def _list_other_names(service: Node) -> list[str]:
     """Return the further names under which Compose's containers find this one."""
     return [name for name in (service.get("container_name"), service.get("hostname")) if name and "{{" not in name]
 
 
-def routed_port(service: Node, labels: dict[str, str], objects: Objects) -> dict[str, str]:
+def make_route_port_label(service: Node, labels: dict[str, str], objects: Objects) -> dict[str, str]:
     """Return the label that sends a route's requests to the port under `expose`."""
     if HOST_LABEL not in labels or ROUTED_PORT in labels:
         return {}
@@ -49,11 +51,14 @@ def routed_port(service: Node, labels: dict[str, str], objects: Objects) -> dict
     if len(ports) == 1 and min(ports).isdecimal() and not objects.stack_file:
         return {ROUTED_PORT: min(ports)}
     if ports:
-        objects.findings.warn(service["expose"], f"the routers choose the port by the image; set {ROUTED_PORT}")
+        objects.findings.warn(
+            service["expose"],
+            f"the routers ignore expose here and use the port that the image exposes; set {ROUTED_PORT}",
+        )
     return {}
 
 
-def ports_of(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, str]]:
+def translate_ports(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, str]]:
     """Return a service's published ports, and the label that limits them to some addresses."""
     if service.get("network_mode") in ("host", "none") and service["ports"]:
         objects.findings.warn(service["ports"], f"ignored: network_mode is {service.get('network_mode')}")
@@ -61,25 +66,25 @@ def ports_of(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, st
     ports: dict[tuple[Any, ...], Entry] = {}
     addresses: dict[tuple[Any, ...], set[str]] = {}
     for item in service["ports"]:
-        address = _address(item, objects)
-        for port in _ports(item):
+        address = _read_host_address(item, objects)
+        for port in _expand_port_range(item):
             key = port["published_port"], port["target_port"], port["protocol"], port["mode"]
             ports[key] = port
             addresses.setdefault(key, set()).add(address)
-    label = _addresses_label(service, addresses, objects)
+    label = _make_addresses_label(service, addresses, objects)
     return sorted(ports.values(), key=lambda port: (port["published_port"] or 0, port["target_port"])), label
 
 
-def _ports(item: Node) -> list[Entry]:
-    """As with the docker CLI, each port of a published range leads to the target."""
+def _expand_port_range(item: Node) -> list[Entry]:
+    """Return an entry for each port of a published range. As with the docker CLI, they all have the same target."""
     if not 0 < item.get("target", 0) <= 65535:
         raise item.error("the entry needs a target port from 1 to 65535")
     common = {"protocol": item.get("protocol", "tcp"), "mode": item.get("mode", "ingress"), "name": item.get("name")}
-    numbers = port_range(item.get("published", "0"))
+    numbers = parse_port_range(item.get("published", "0"))
     return [{"target_port": item.get("target"), "published_port": number or None, **common} for number in numbers]
 
 
-def _address(item: Node, objects: Objects) -> str:
+def _read_host_address(item: Node, objects: Objects) -> str:
     """Return the host address of a port, or "" for all addresses."""
     address = item.get("host_ip")
     if address in _EVERYWHERE:
@@ -90,7 +95,7 @@ def _address(item: Node, objects: Objects) -> str:
     return str(address)
 
 
-def _addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]], objects: Objects) -> dict[str, str]:
+def _make_addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]], objects: Objects) -> dict[str, str]:
     addresses = list(by_port.values())
     limited = [item for item in service["ports"] if item.get("host_ip") not in _EVERYWHERE]
     if not limited or all("" in one for one in addresses):

@@ -38,7 +38,7 @@ class Node:
 
     def __getitem__(self, name: str) -> Node:
         found: Node | None = self.value.get(name) if isinstance(self.value, dict) else None
-        return Node(None, self.file, self.line, self.below(name)) if found is None else found
+        return Node(None, self.file, self.line, self.join_key(name)) if found is None else found
 
     def __iter__(self) -> Iterator[Node]:
         return iter(self.value if isinstance(self.value, list) else ())
@@ -48,10 +48,10 @@ class Node:
         return self.value.items() if isinstance(self.value, dict) else ()
 
     def has(self, name: str) -> bool:
-        """Whether a mapping has this key, even without a value."""
+        """Return whether a mapping has this key, even without a value."""
         return isinstance(self.value, dict) and name in self.value
 
-    def below(self, name: str) -> str:
+    def join_key(self, name: str) -> str:
         """Return the dotted path of a key in this mapping."""
         return f"{self.key}.{name}" if self.key else name
 
@@ -68,7 +68,7 @@ class Node:
             return [part.plain() for part in self.value]
         return self.value
 
-    def holding(self, value: Any) -> Node:
+    def replace_value(self, value: Any) -> Node:
         """Return a node with another value at the same location."""
         return Node(value, self.file, self.line, self.key, self.tag, self.text, self.pwd_base, self.variables)
 
@@ -85,26 +85,28 @@ class Node:
 
     @property
     def place(self) -> str:
-        """FILE:LINE. An inline definition has no lines."""
+        """Return FILE:LINE. An inline definition has no lines."""
         return f"{self.file}:{self.line}" if self.line else self.file
 
-    def says(self, message: str) -> str:
+    def locate_message(self, message: str) -> str:
         """Prefix a message with the file, the line and the key."""
         return ": ".join(part for part in (self.place, self.key, message) if part)
 
     def error(self, message: str) -> ComposeError:
         """Return an error that points here."""
-        return ComposeError(self.says(message))
+        return ComposeError(self.locate_message(message))
 
 
 @dataclass
 class _Fact:
-    """`position` is its line among the warnings. `places` has each single warning, with its service or ""."""
+    """One warning that applies to several places.
+
+    `position` is its line among the warnings. `places` has each single warning, with its service or ""."""
 
     position: int
     places: dict[str, str] = field(default_factory=dict)
 
-    def line(self) -> str:
+    def format_line(self) -> str:
         first, *others = self.places
         if not others:
             return first
@@ -141,15 +143,15 @@ class Findings:
             self._facts[identity] = _Fact(len(self.warnings))
             self.warnings.append("")
         known = self._facts[identity]
-        known.places[node.says(message)] = service
-        self.warnings[known.position] = known.line()
+        known.places[node.locate_message(message)] = service
+        self.warnings[known.position] = known.format_line()
 
     def refuse(self, node: Node, message: str) -> None:
         """Record an error and go on."""
-        self.errors.append(node.says(message))
+        self.errors.append(node.locate_message(message))
 
     @contextmanager
-    def collecting(self) -> Iterator[None]:
+    def collect_errors(self) -> Iterator[None]:
         """Record a ComposeError of the block, and go on after it."""
         try:
             yield
@@ -164,7 +166,7 @@ class Findings:
             raise ComposeError("\n".join([*errors[:MOST_ERRORS], *more]))
 
 
-def suggestion(word: str, known: Iterable[str]) -> str:
+def suggest_word(word: str, known: Iterable[str]) -> str:
     """Return "; did you mean …?" with the nearest known word, or ""."""
     import difflib  # slow to load, and only errors need it
 

@@ -12,7 +12,7 @@ from ..deploy.desired import EMPTY
 from ..resources.blobs import LARGEST
 from ..resources.stack import NAMESPACE
 from ..rules.pages import decode_page
-from .nodes import Node, suggestion
+from .nodes import Node, suggest_word
 from .project import Project
 
 _BRIDGE_OPTION = "com.docker.network.bridge."
@@ -30,21 +30,21 @@ class Objects:
         self.contents: dict[str, str] = {}
         self.places: dict[str, str] = {}
 
-    def labels(self, given: Node | None = None) -> dict[str, str]:
+    def make_labels(self, given: Node | None = None) -> dict[str, str]:
         """Return the given labels plus the stack's label."""
         own = {name: node.value or "" for name, node in given.items()} if given else {}
         return {**own, NAMESPACE: self.project.name}
 
-    def declared(self, kind: str, key: str, user: Node) -> Node:
+    def find_declaration(self, kind: str, key: str, user: Node) -> Node:
         """Return the top-level entry that `user` refers to. Raises ComposeError."""
         entries = self.project.document[kind]
         if not entries.has(key) and (kind, key) != ("networks", "default"):
-            near = suggestion(key, dict(entries.items()))
+            near = suggest_word(key, dict(entries.items()))
             raise user.error(f"{kind[:-1]} {key} is used, but not declared under the top-level key {kind}{near}")
-        self.places[f"{kind}/{key}"] = entries[key].says("")
+        self.places[f"{kind}/{key}"] = entries[key].locate_message("")
         return entries[key]
 
-    def name(self, key: str, entry: Node) -> str:
+    def resolve_name(self, key: str, entry: Node) -> str:
         """Return an object's name in the cluster. Raises ComposeError."""
         if entry["name"].value == "" and not self.stack_file:
             raise entry["name"].error("the name is empty; give it a value, or remove the key")
@@ -53,23 +53,23 @@ class Objects:
             return external
         return str(entry.get("name") or (key if external else f"{self.project.name}_{key}"))
 
-    def network(self, key: str, user: Node) -> str:
+    def add_network(self, key: str, user: Node) -> str:
         """Add a network that a service uses, and return its name."""
-        entry = self.declared("networks", key, user)
-        name = self.name(key, entry)
+        entry = self.find_declaration("networks", key, user)
+        name = self.resolve_name(key, entry)
         if "." in key and not (self.stack_file or entry["external"] or entry["name"]):
             name = name.replace(".", "-")  # the cluster allows no dot in a network's name
             keys = [other.replace(".", "-") for other, _entry in self.project.document["networks"].items()]
             if keys.count(key.replace(".", "-")) > 1:
                 raise entry.error(f"another network also gets the name {name}; rename one of them")
         if key not in self.networks:
-            settings = {} if entry["external"] else self._network_settings(entry)
+            settings = {} if entry["external"] else self._translate_network_settings(entry)
             self.networks[key] = {"name": name, "external": bool(entry["external"]), **settings}
         return name
 
-    def _network_settings(self, entry: Node) -> dict[str, Any]:
+    def _translate_network_settings(self, entry: Node) -> dict[str, Any]:
         if entry.value is None and not self.project.document["networks"].has(entry.key.partition(".")[2]):
-            return {"labels": self.labels()}
+            return {"labels": self.make_labels()}
         if (entry.get("driver") or "overlay") not in (("overlay",) if self.stack_file else ("overlay", "bridge")):
             message = f"the driver {entry.get('driver')} does not span hosts; use overlay, and publish ports"
             self.findings.refuse(entry["driver"], message)
@@ -87,7 +87,7 @@ class Objects:
             {key: item.get(key) for key in ("subnet", "gateway", "ip_range")} for item in entry["ipam"]["config"]
         ]
         return {
-            "labels": self.labels(entry["labels"]),
+            "labels": self.make_labels(entry["labels"]),
             "attachable": bool(entry["attachable"]),
             "internal": bool(entry["internal"]),
             "driver_options": options,
@@ -95,12 +95,12 @@ class Objects:
             **({"subnets": subnets} if subnets else {}),
         }
 
-    def reference(self, kind: str, item: Node) -> dict[str, Any]:
+    def add_reference(self, kind: str, item: Node) -> dict[str, Any]:
         """Add a secret or config that a service uses, and return the service's reference to it."""
         key = item.get("source")
         if not key:
             raise item.error("the entry needs a source")
-        self.blob(kind, key, self.declared(kind, key, item))
+        self.add_blob(kind, key, self.find_declaration(kind, key, item))
         return {
             "key": key,
             "name": self.blobs[kind][key]["name"],
@@ -110,18 +110,18 @@ class Objects:
             "mode": f"{item.get('mode', 0o444):04o}",
         }
 
-    def blob(self, kind: str, key: str, entry: Node) -> None:
+    def add_blob(self, kind: str, key: str, entry: Node) -> None:
         """Add a declared secret or config."""
         if key in self.blobs[kind]:
             return
         if entry["external"]:
-            self.places[f"{kind}/{key}"] = entry.says("")
-            self.blobs[kind][key] = {"name": self.name(key, entry), "external": True}
+            self.places[f"{kind}/{key}"] = entry.locate_message("")
+            self.blobs[kind][key] = {"name": self.resolve_name(key, entry), "external": True}
             return
         template = entry.get("template_driver") == "golang"
         if entry["template_driver"] and not template:
             self.findings.warn(entry["template_driver"], "ignored: the only template driver is golang")
-        self._add(kind, key, entry, self.name(key, entry), self._content(kind, entry), template)
+        self._add_content(kind, key, entry, self.resolve_name(key, entry), self._read_content(kind, entry), template)
 
     def add_page(self, key: str) -> None:
         """Add the config that a label names as an error page. The managers check one that the project lacks."""
@@ -129,36 +129,36 @@ class Objects:
         if not declared.has(key):
             return
         entry = declared[key]
-        self.blob("configs", key, entry)
+        self.add_blob("configs", key, entry)
         if entry.get("template_driver") == "golang":
-            self.findings.refuse(entry["template_driver"], "the routers cannot fill in an error page; remove the key")
+            self.findings.refuse(entry["template_driver"], "an error page cannot be a template; remove the key")
         if not entry["external"]:
             try:
-                decode_page(self._content("configs", entry))
+                decode_page(self._read_content("configs", entry))
             except ValueError as error:
                 self.findings.refuse(entry, str(error))
 
-    def file(self, source: Node, path: str, data: bytes) -> dict[str, str]:
+    def add_file(self, source: Node, path: str, data: bytes) -> dict[str, str]:
         """Add a config for a file that a service mounts, and return its key and name."""
         is_in_home = source.text.startswith("~")  # the name must be the same on every machine
         start = os.path.expanduser("~") if is_in_home else self.project.request.folder
         shown = os.path.join("~" if is_in_home else "", os.path.relpath(path, start))
         word = re.sub(r"[^A-Za-z0-9]+", "-", shown)[-max(44 - len(self.project.name), 1) :].strip("-")
         key = f"{word}-{hashlib.sha256(shown.encode(errors='replace')).hexdigest()[:8]}".lstrip("-")
-        self._add("configs", key, source, f"{self.project.name}_{key}", data, False)
+        self._add_content("configs", key, source, f"{self.project.name}_{key}", data, False)
         return {"key": key, "name": self.blobs["configs"][key]["name"]}
 
-    def _add(self, kind: str, key: str, entry: Node, name: str, data: bytes, template: bool) -> None:
+    def _add_content(self, kind: str, key: str, entry: Node, name: str, data: bytes, template: bool) -> None:
         if not data and not self.stack_file:
             data, template = EMPTY, True
         if not 1 <= len(data) <= LARGEST[kind[:-1]]:
             raise entry.error(f"the content has {len(data)} bytes, but must have 1 to {LARGEST[kind[:-1]]}")
-        labels = self.labels(entry["labels"])
+        labels = self.make_labels(entry["labels"])
         self.blobs[kind][key] = {"name": name, "external": False, "labels": labels, "template": template}
         self.contents[f"{kind}/{key}"] = base64.b64encode(data).decode()
-        self.places[f"{kind}/{key}"] = entry.says("")
+        self.places[f"{kind}/{key}"] = entry.locate_message("")
 
-    def _content(self, kind: str, entry: Node) -> bytes:
+    def _read_content(self, kind: str, entry: Node) -> bytes:
         if entry["file"]:
             return self.project.read_sent_file(entry["file"])
         if entry["environment"]:

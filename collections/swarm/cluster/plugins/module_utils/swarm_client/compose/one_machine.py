@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from ..deploy.plan.hosts import HOST_NETWORK
-from .mounts import ties_to_a_host
+from .mounts import is_tied_to_host
 from .nodes import Findings, Node
 
 Entry = dict[str, Any]
@@ -14,16 +14,16 @@ _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 _OF_THE_SYSTEM = re.compile(r"/|/(proc|sys|dev(?!/shm))(/.*)?|.*/docker\.sock")
 
 
-def local_things(params: Entry) -> list[str]:
-    """What a service shares only with the tasks on its host: paths, volumes, and the host's network."""
-    mounts = [it for it in params["mounts"] if ties_to_a_host(it) or _is_in_memory(it)]
+def list_host_resources(params: Entry) -> list[str]:
+    """Return what a service shares only with the tasks on its host: paths, volumes, and the host's network."""
+    mounts = [it for it in params["mounts"] if is_tied_to_host(it) or _is_in_memory(it)]
     sources = [it["source"] for it in mounts if not _OF_THE_SYSTEM.fullmatch(it["source"]) and "{{" not in it["source"]]
     uses_host = _is_on_host(params) or any("host-gateway" in addresses for addresses in params["hosts"].values())
     return sorted({*sources, *([HOST_NETWORK] if uses_host and params.get("replicas") == 1 else [])})
 
 
-def without_loners(local: dict[str, list[str]], services: dict[str, Entry]) -> dict[str, list[str]]:
-    """Leave out what holds no lasting data, unless two services meet there."""
+def drop_unshared_resources(local: dict[str, list[str]], services: dict[str, Entry]) -> dict[str, list[str]]:
+    """Drop the host resources that hold no persistent data, unless two services share them."""
     fleeting = {HOST_NETWORK} | {it["source"] for one in services.values() for it in one["mounts"] if _is_in_memory(it)}
     alone = {thing for thing in fleeting if sum(thing in things for things in local.values()) < 2}
     if not any(HOST_NETWORK in local[name] and _is_on_host(params) for name, params in services.items()):
@@ -40,22 +40,28 @@ def _is_in_memory(mount: Entry) -> bool:
 
 
 def warn_about_sockets(services: Node, findings: Findings) -> None:
-    """A program that lists containers on the socket misses those of the other hosts."""
-    on_the_socket = [service for _name, service in services.items() if _socket_mounts(service)]
+    """Warn about the services that mount the Docker socket.
+
+    A program that lists containers on the socket misses those of the other hosts."""
+    on_the_socket = [service for _name, service in services.items() if _list_socket_mounts(service)]
     if not on_the_socket:
         return
     # It is slow to load, and few projects need it.
     from .proxies import advice
 
-    sites = advice.sites_of(services)
-    remedy = advice.advice_for(sites) if sites else "For all hosts, make it global or use the program's Swarm mode"
+    sites = advice.find_sites(services)
+    remedy = (
+        advice.format_advice(sites)
+        if sites
+        else "To cover all hosts, make the service global or use the program's Swarm mode"
+    )
     for service in on_the_socket:
         is_placed = service["deploy"]["mode"].value == "global" or service["deploy"]["placement"]["constraints"]
-        for item in _socket_mounts(service) if sites or not is_placed else ():
+        for item in _list_socket_mounts(service) if sites or not is_placed else ():
             findings.warn(item, f"the socket lists only the containers of one host. {remedy}")
     for site in sites:
         advice.warn_about_gaps(site, services[site.name], findings)
 
 
-def _socket_mounts(service: Node) -> list[Node]:
+def _list_socket_mounts(service: Node) -> list[Node]:
     return [item for item in service["volumes"] if item.get("source") in _SOCKETS]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import graphlib
 
-from .nodes import Node, suggestion
+from .nodes import Node, suggest_word
 from .project import Project
 
 DEPENDS_ON = "swarm.task.depends_on"
@@ -17,12 +17,12 @@ Needs = dict[str, dict[str, str]]
 """For each service, the condition that it waits for in each of its dependencies."""
 
 
-def in_cluster(name: str) -> str:
-    """A service's name cannot have dots. Its name in the file stays an alias."""
+def to_cluster_name(name: str) -> str:
+    """Return a service's name in the cluster, which allows no dots. Its name in the file stays an alias."""
     return name.replace(".", "-")
 
 
-def needs_of(project: Project) -> Needs:
+def find_dependencies(project: Project) -> Needs:
     """Return the dependencies of all services. Errors, such as a cycle, go to the project's findings."""
     services = project.document["services"]
     needs: Needs = {}
@@ -50,27 +50,27 @@ def _is_awaited(name: str, entry: Node, project: Project) -> bool:
     if entry.get("required", True) and name in project.inactive:
         project.findings.refuse(entry, f"service {name} is in no active profile; activate one, or set required: false")
     elif entry.get("required", True):
-        project.findings.refuse(entry, f"there is no service {name}{suggestion(name, dict(services.items()))}")
+        project.findings.refuse(entry, f"there is no service {name}{suggest_word(name, dict(services.items()))}")
     return False
 
 
-def jobs_in(needs: Needs) -> set[str]:
+def find_jobs(needs: Needs) -> set[str]:
     """Return the services that another one needs completed."""
     return {name for awaited in needs.values() for name, condition in awaited.items() if condition == "completed"}
 
 
-def conditions_of(awaited: dict[str, str], jobs: set[str]) -> dict[str, str]:
+def resolve_conditions(awaited: dict[str, str], jobs: set[str]) -> dict[str, str]:
     """Return one service's dependencies. A job does not stay running, so a service always waits for it to complete."""
-    return {in_cluster(name): "completed" if name in jobs else state for name, state in awaited.items()}
+    return {to_cluster_name(name): "completed" if name in jobs else state for name, state in awaited.items()}
 
 
-def links_of(service: Node) -> dict[str, str]:
+def read_links(service: Node) -> dict[str, str]:
     """Return the service that each alias under `links` stands for."""
     pairs = (link.value.partition(":") for link in service["links"])
-    return {alias: in_cluster(name) for name, _colon, alias in pairs if alias not in ("", name)}
+    return {alias: to_cluster_name(name) for name, _colon, alias in pairs if alias not in ("", name)}
 
 
-def label_of(conditions: dict[str, str]) -> dict[str, str]:
+def make_dependency_label(conditions: dict[str, str]) -> dict[str, str]:
     """Return the label that makes the cluster enforce one service's dependencies."""
     text = ",".join(f"{name}:{state}" for name, state in conditions.items())
     return {DEPENDS_ON: text} if text else {}

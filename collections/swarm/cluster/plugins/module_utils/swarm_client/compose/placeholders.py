@@ -12,10 +12,11 @@ _POINTER = b"version https://git-lfs.github.com/spec/"
 _POINTER_SIZES = range(120, 150)  # bytes: that line, a hash and a size
 
 
-def placeholders(folder: str, paths: Sequence[str], start: str) -> Iterator[str]:
-    """Describes the empty submodules and the first Git LFS pointer among a folder and these paths in it. The messages
-    have paths relative to `start`. Raises OSError."""
-    submodules_of = functools.cache(_submodules_of)
+def describe_placeholders(folder: str, paths: Sequence[str], start: str) -> Iterator[str]:
+    """Describe the empty submodules and the first Git LFS pointer among a folder and these paths in it.
+
+    The messages have paths relative to `start`. Raises OSError."""
+    submodules_of = functools.cache(_list_submodules)
     pointers = []
     for path in (".", *paths):
         full = os.path.normpath(os.path.join(folder, path))
@@ -23,10 +24,12 @@ def placeholders(folder: str, paths: Sequence[str], start: str) -> Iterator[str]
         if stat.S_ISDIR(status.st_mode) and _is_empty_submodule(full, submodules_of):
             name = os.path.relpath(full, start)
             yield f"{name} is a submodule that is not fetched. Run `git submodule update --init --recursive`"
-        elif stat.S_ISREG(status.st_mode) and status.st_size in _POINTER_SIZES and _read(full).startswith(_POINTER):
+        elif (
+            stat.S_ISREG(status.st_mode) and status.st_size in _POINTER_SIZES and _read_file(full).startswith(_POINTER)
+        ):
             pointers.append(os.path.relpath(full, start))
     if pointers:
-        yield f"{pointers[0]} is only a pointer of Git LFS. Run `git lfs pull`"
+        yield f"{pointers[0]} is a Git LFS pointer, not the real file. Run `git lfs pull`"
 
 
 def _is_empty_submodule(folder: str, submodules_of: Callable[[str], set[str]]) -> bool:
@@ -40,12 +43,12 @@ def _is_empty_submodule(folder: str, submodules_of: Callable[[str], set[str]]) -
     return False
 
 
-def _submodules_of(folder: str) -> set[str]:
+def _list_submodules(folder: str) -> set[str]:
     listing = os.path.join(folder, ".gitmodules")
-    text = os.fsdecode(_read(listing)) if os.path.isfile(listing) else ""
+    text = os.fsdecode(_read_file(listing)) if os.path.isfile(listing) else ""
     return {os.path.normpath(os.path.join(folder, it)) for it in re.findall(r'(?m)^\s*path\s*=\s*"?(.*?)"?\s*$', text)}
 
 
-def _read(path: str) -> bytes:
+def _read_file(path: str) -> bytes:
     with open(path, "rb") as file:
         return file.read()

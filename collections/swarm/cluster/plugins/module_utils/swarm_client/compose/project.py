@@ -15,12 +15,12 @@ from . import stored
 from . import variables as env
 from .env_files import EnvFiles, EnvOrigins
 from .keys import FILE, SERVICE
-from .merging import last_per_published_port, merge, settled
-from .nodes import Findings, Node, suggestion
+from .merging import drop_overridden_ports, merge_nodes, resolve_tags
+from .nodes import Findings, Node, suggest_word
 from .request import Request, Source
 from .shapes import Checker
 from .stand_ins import StandIn, write_stand_ins
-from .yaml_text import DEEPEST, parse
+from .yaml_text import DEEPEST, parse_yaml
 
 KINDS = ("services", "networks", "volumes", "secrets", "configs")
 NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
@@ -56,14 +56,14 @@ def load(request: Request, findings: Findings, name_variable: str | None = None)
     """Load a project. Raises ComposeError with all errors that it found.
 
     NAME_VARIABLE holds the project's name, unless `name_variable` is given."""
-    with stored.masking(request, findings):
-        return _load(request, findings, name_variable)
+    with stored.mask_stored_values(request, findings):
+        return _load_unmasked_project(request, findings, name_variable)
 
 
-def _load(request: Request, findings: Findings, name_variable: str | None) -> Project:
+def _load_unmasked_project(request: Request, findings: Findings, name_variable: str | None) -> Project:
     loader = _Loader(request, findings)
-    parsed = [document for source in request.sources for document in loader.parse(source)]
-    name = request.name or _name(parsed, request)
+    parsed = [document for source in request.sources for document in loader.parse_source(source)]
+    name = request.name or _choose_name(parsed, request)
     given = name if request.stack_file else request.variables.get(NAME_VARIABLE, name)
     if not request.stack_file:
         own = {NAME_VARIABLE: name if name_variable is None else name_variable}
@@ -72,7 +72,7 @@ def _load(request: Request, findings: Findings, name_variable: str | None) -> Pr
         )
     local_variables = request.local_variables if request.stored else None
     checker = Checker(request.folder, request.variables, findings, request.stack_file, local_variables)
-    document = loader.merged(parsed, checker, ())
+    document = loader.merge_documents(parsed, checker, ())
     findings.stop_if_refused()
     _warn_of_unknown_profiles(document["services"], request.profiles, findings)
     services, inactive = {}, []
@@ -83,17 +83,21 @@ def _load(request: Request, findings: Findings, name_variable: str | None) -> Pr
         if profiles and not {"*", *profiles} & set(request.profiles):
             inactive.append(key)
             continue
-        with findings.collecting():
-            service = last_per_published_port(service) if request.stack_file else service
+        with findings.collect_errors():
+            service = drop_overridden_ports(service) if request.stack_file else service
             own_variables = loader.variables_of.get(key, request.variables)
             found, blanks[key] = files.read(key, service, own_variables)
-            services[key] = _with_files(service, found, request, own_variables, findings)
+            services[key] = _merge_file_values(service, found, request, own_variables, findings)
     findings.stop_if_refused()
-    document = document.holding({**document.value, "services": document["services"].holding(services)})
+    document = document.replace_value({**document.value, "services": document["services"].replace_value(services)})
     stand_ins = write_stand_ins(document, request, files)
     env_files = [path for path in dict.fromkeys(request.opened) if path not in loader.paths]
     compose_files, replaced = list(dict.fromkeys(loader.paths)), None if given == name else given
-    notes = [*stored.differences(request), *dict.fromkeys(files.notes), *stored.unused(request, files.handed)]
+    notes = [
+        *stored.describe_differences(request),
+        *dict.fromkeys(files.notes),
+        *stored.describe_unused_variables(request, files.handed),
+    ]
     project = Project(
         name, document, inactive, request, findings, compose_files, env_files, blanks, replaced, notes, files.replaced
     )
@@ -103,12 +107,12 @@ def _load(request: Request, findings: Findings, name_variable: str | None) -> Pr
 def outline(request: Request) -> tuple[str, list[str]]:
     """Return the project's name and the services in its own files, without a check of the rest."""
     loader = _Loader(request, Findings())
-    parsed = [document for source in request.sources for document in loader.parse(source)]
+    parsed = [document for source in request.sources for document in loader.parse_source(source)]
     services = [name for document in parsed for name, _node in document["services"].items()]
-    return request.name or _name(parsed, request), list(dict.fromkeys(services))
+    return request.name or _choose_name(parsed, request), list(dict.fromkeys(services))
 
 
-def _name(documents: Sequence[Node], request: Request) -> str:
+def _choose_name(documents: Sequence[Node], request: Request) -> str:
     """Return the last `name` in the files, or else the folder's name."""
     named = [document["name"] for document in documents if document.has("name")]
     if not named:
@@ -116,8 +120,8 @@ def _name(documents: Sequence[Node], request: Request) -> str:
     node = replace(named[-1], key="name")
     text = "" if node.value is None else node.text
     try:
-        name = env.substitute(text, request.variables, lambda _name: None)
-        local = env.substitute(text, request.local_variables, lambda _name: None) if request.stored else name
+        name = env.substitute_variables(text, request.variables, lambda _name: None)
+        local = env.substitute_variables(text, request.local_variables, lambda _name: None) if request.stored else name
     except ValueError as error:
         raise node.error(str(error)) from None
     if name != local:
@@ -139,7 +143,7 @@ def _warn_of_unknown_profiles(services: Node, wanted: Sequence[str], findings: F
     findings.warnings += [f"no service has the profile {name}" for name in wanted if name not in known]
 
 
-def _with_files(
+def _merge_file_values(
     service: Node, found: Mapping[str, str], request: Request, variables: Mapping[str, str], findings: Findings
 ) -> Node:
     """Merge what a service's env files and label files give into its `environment` and `labels`."""
@@ -148,11 +152,11 @@ def _with_files(
         own[name] = replace(service["environment"].wrap(variables.get(name)), variables=(name,))
     labels: dict[str, str] = {}
     for path in service["label_file"]:
-        labels.update(env.env_file(request.content(path), request.shown(path.value), labels, findings))
+        labels.update(env.env_file(request.content(path), request.shorten_path(path.value), labels, findings))
     entries = {name: node for name, node in service.items() if name not in ("env_file", "label_file")}
     entries["environment"] = service["environment"].wrap({**found, **own})
     entries["labels"] = service["labels"].wrap({**labels, **dict(service["labels"].items())})
-    return service.holding(entries)
+    return service.replace_value(entries)
 
 
 class _Loader:
@@ -166,7 +170,7 @@ class _Loader:
         self.variables_of: dict[str, Mapping[str, str]] = {}
         """The variables of each included service, which has its own `.env`."""
 
-    def parse(self, source: Source | Node) -> list[Node]:
+    def parse_source(self, source: Source | Node) -> list[Node]:
         """Return the documents of a source, or of the file that a value names."""
         if isinstance(source, Mapping):
             return [Node(None, "definition").wrap(dict(source))]
@@ -175,31 +179,35 @@ class _Loader:
         if len(self.paths) > MOST_FILES:
             raise path.error(f"the project loads more than the limit of {MOST_FILES} files")
         repeated = self._findings.warn if self._request.stack_file else self._findings.refuse
-        documents = parse(self._request.content(path), self._request.shown(path.value), repeated)
+        documents = parse_yaml(self._request.content(path), self._request.shorten_path(path.value), repeated)
         return [document for document in documents if document.value is not None]
 
-    def merged(self, documents: Sequence[Node], checker: Checker, including: tuple[str, ...]) -> Node:
+    def merge_documents(self, documents: Sequence[Node], checker: Checker, including: tuple[str, ...]) -> Node:
         """Check, complete and merge parsed documents. `including` holds the files that led here."""
         result = Node({}, documents[0].file if documents else "the compose file", 1 if documents else 0)
         for parsed in documents:
-            document = self._checked(parsed, checker)
+            document = self._check_document(parsed, checker)
             self._findings.stop_if_refused()
             names = dict(document["services"].items())
-            services = {name: self._extended(document, name, checker, ()) for name in names}
-            document = document.holding({**document.value, "services": document["services"].holding(services)})
+            services = {name: self._resolve_extends(document, name, checker, ()) for name in names}
+            document = document.replace_value(
+                {**document.value, "services": document["services"].replace_value(services)}
+            )
             for entry in document["include"]:
-                result = _joined(result, self._included(entry, checker, including))
-            result = merge(result, document, FILE)
-        return settled(result)
+                result = _add_included_objects(result, self._load_include(entry, checker, including))
+            result = merge_nodes(result, document, FILE)
+        return resolve_tags(result)
 
-    def _checked(self, parsed: Node, checker: Checker) -> Node:
-        document = checker.document(parsed, FILE)
+    def _check_document(self, parsed: Node, checker: Checker) -> Node:
+        document = checker.check_document(parsed, FILE)
         if checker.local_variables is not None:
-            local = replace(checker, variables=checker.local_variables, findings=Findings()).document(parsed, FILE)
+            local = replace(checker, variables=checker.local_variables, findings=Findings()).check_document(
+                parsed, FILE
+            )
             stored.refuse_choices(document, local, self._request, self._findings)
         return document
 
-    def _extended(self, document: Node, name: str, checker: Checker, way: tuple[tuple[str, str], ...]) -> Node:
+    def _resolve_extends(self, document: Node, name: str, checker: Checker, way: tuple[tuple[str, str], ...]) -> Node:
         service = document["services"][name]
         extends = service["extends"]
         if not extends:
@@ -209,25 +217,27 @@ class _Loader:
         way = (*way, (document.file, name))
         _require_values([extends["file"]])
         if extends["file"]:
-            document = self._base_file(extends["file"], checker)
+            document = self._load_base_file(extends["file"], checker)
         base = extends.get("service", "")
         if not document["services"].has(base):
             known = [name for name, _node in document["services"].items()]
-            raise extends.error(f"{document.file} has no service {base!r}{suggestion(base, known)}")
-        own = service.holding({key: node for key, node in service.items() if key != "extends"})
-        return own.holding(merge(settled(self._extended(document, base, checker, way)), own, SERVICE).value)
+            raise extends.error(f"{document.file} has no service {base!r}{suggest_word(base, known)}")
+        own = service.replace_value({key: node for key, node in service.items() if key != "extends"})
+        return own.replace_value(
+            merge_nodes(resolve_tags(self._resolve_extends(document, base, checker, way)), own, SERVICE).value
+        )
 
-    def _base_file(self, path: Node, checker: Checker) -> Node:
+    def _load_base_file(self, path: Node, checker: Checker) -> Node:
         key = path.value, id(checker)
         if key not in self._bases:
             self._checkers.append(checker)
             there = replace(checker, folder=os.path.dirname(path.value))
-            documents = [self._checked(parsed, there) for parsed in self.parse(path)]
+            documents = [self._check_document(parsed, there) for parsed in self.parse_source(path)]
             self._findings.stop_if_refused()
             self._bases[key] = documents[0] if documents else Node({}, path.value)
         return self._bases[key]
 
-    def _included(self, entry: Node, checker: Checker, including: tuple[str, ...]) -> Node:
+    def _load_include(self, entry: Node, checker: Checker, including: tuple[str, ...]) -> Node:
         paths = list(entry["path"])
         if not paths:
             raise entry.error("the entry needs a path")
@@ -235,35 +245,35 @@ class _Loader:
         if paths[0].value in including or len(including) > DEEPEST:
             raise paths[0].error(f"files include each other in a cycle, or more than {DEEPEST} levels deep")
         folder = entry.get("project_directory") or os.path.dirname(paths[0].value)
-        env_files, local = self._request.env_files(list(entry["env_file"]), folder), checker.local_variables
-        variables = {**self._request.variables_in(env_files, checker.variables, self._findings), **checker.variables}
+        env_files, local = self._request.choose_env_files(list(entry["env_file"]), folder), checker.local_variables
+        variables = {**self._request.read_variables(env_files, checker.variables, self._findings), **checker.variables}
         if local is not None:
-            local = {**self._request.variables_in(env_files, local, Findings()), **local}
+            local = {**self._request.read_variables(env_files, local, Findings()), **local}
         there = replace(checker, folder=folder, variables=variables, local_variables=local)
-        parsed = [document for path in paths for document in self.parse(path)]
-        found = self.merged(parsed, there, (*including, paths[0].value))
+        parsed = [document for path in paths for document in self.parse_source(path)]
+        found = self.merge_documents(parsed, there, (*including, paths[0].value))
         services = {name: with_context(service, folder) for name, service in found["services"].items()}
         for name in services:
             self.variables_of.setdefault(name, variables)
-        return found.holding({**found.value, "services": found["services"].holding(services)})
+        return found.replace_value({**found.value, "services": found["services"].replace_value(services)})
 
 
 def _require_values(paths: Sequence[Node]) -> None:
-    """A variable that is not set must not choose the default."""
+    """Raise ComposeError for an empty path, so that an unset variable does not select the default path."""
     for path in paths:
         if path.value == "":
             raise path.error("the path is empty; give it a value, or remove the key")
 
 
 def with_context(service: Node, folder: str) -> Node:
-    """Give a `build` without a context the project's folder."""
+    """Return the service with `folder` as its build context, if its `build` names no context."""
     build = service["build"]
     if build.value is None or build["context"]:
         return service
-    return service.holding({**service.value, "build": build.wrap({**build.value, "context": folder})})
+    return service.replace_value({**service.value, "build": build.wrap({**build.value, "context": folder})})
 
 
-def _joined(document: Node, included: Node) -> Node:
+def _add_included_objects(document: Node, included: Node) -> Node:
     """Add the objects of an included project. The same name may come twice only with the same content."""
     entries = dict(document.value)
     for kind in KINDS:
@@ -272,5 +282,5 @@ def _joined(document: Node, included: Node) -> Node:
             if name in objects and (objects[name].plain() or {}) != (node.plain() or {}):
                 raise node.error(f"{objects[name].place} defines it differently; rename one of them")
             objects[name] = node
-        entries[kind] = included[kind].holding(objects)
-    return document.holding(entries)
+        entries[kind] = included[kind].replace_value(objects)
+    return document.replace_value(entries)

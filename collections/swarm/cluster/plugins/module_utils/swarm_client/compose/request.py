@@ -50,19 +50,19 @@ class Request:
     local_variables: Mapping[str, str] = field(default_factory=dict, repr=False)  # `variables` without the cluster
     is_searched: bool = False  # COMPOSE_FILE or the usual names have given `sources`
 
-    def shown(self, path: str) -> str:
+    def shorten_path(self, path: str) -> str:
         """Shorten a path for messages."""
         return path.removeprefix(self.folder.rstrip("/") + "/")
 
-    def _once(self, path: str) -> bytes:
+    def _read_cached_file(self, path: str) -> bytes:
         if path not in self.files:
             self.files[path] = self.read(path)
         return self.files[path]
 
-    def lacks(self, path: str) -> bool:
-        """Whether there is no such file. A folder counts as none, because `.env` may be a Python environment."""
+    def lacks_file(self, path: str) -> bool:
+        """Return whether a file is missing. A folder counts as missing, because `.env` may be a Python environment."""
         try:
-            self._once(path)
+            self._read_cached_file(path)
         except OSError as error:
             return isinstance(error, FileNotFoundError | IsADirectoryError)
         return False
@@ -70,37 +70,39 @@ class Request:
     def content(self, path: Node) -> bytes:
         """Read the file that a value names. Raises ComposeError."""
         try:
-            data = self._once(path.value)
+            data = self._read_cached_file(path.value)
         except OSError as error:
-            raise ComposeError(path.says(f"cannot read {path.value}: {error.strerror or error}")) from None
+            raise ComposeError(path.locate_message(f"cannot read {path.value}: {error.strerror or error}")) from None
         self.opened.append(path.value)
         return data
 
-    def compose_text(self) -> str:
-        """The sources as they are written, as far as they have been read."""
+    def join_sources(self) -> str:
+        """Return the sources as they are written, as far as they have been read."""
         return "\n".join(
             self.files.get(it, b"").decode(errors="replace") if isinstance(it, str) else repr(it) for it in self.sources
         )
 
-    def env_files(self, paths: Sequence[Node], folder: str) -> Sequence[Node]:
-        """The given paths, or else the folder's `.env` if there is one."""
+    def choose_env_files(self, paths: Sequence[Node], folder: str) -> Sequence[Node]:
+        """Return the given paths, or else the folder's `.env` if there is one."""
         default = os.path.join(folder, DOT_ENV)
-        return paths or ([] if self.lacks(default) else [Node(default, "")])
+        return paths or ([] if self.lacks_file(default) else [Node(default, "")])
 
-    def variables_in(
+    def read_variables(
         self,
         paths: Sequence[Node],
         above: Mapping[str, str],
         findings: Findings,
         below: Mapping[str, str] | None = None,
     ) -> dict[str, str]:
-        """What these env files define. Their values may refer to `above`, to earlier lines, and to `below`."""
+        """Read the variables of these env files. Values may refer to `above`, to earlier lines, and to `below`."""
         found: dict[str, str] = {}
         for path in paths:
-            found.update(env_file(self.content(path), self.shown(path.value), {**found, **above}, findings, below))
+            found.update(
+                env_file(self.content(path), self.shorten_path(path.value), {**found, **above}, findings, below)
+            )
         return found
 
-    def with_layers(self, layers: Layers, stored: Variables) -> Request:
-        """Take the variables from these sources. The present ones must be those without the cluster."""
+    def apply_layers(self, layers: Layers, stored: Variables) -> Request:
+        """Return the request with the variables of these sources. `self.variables` must have no stored variable."""
         merged = dict(ChainMap(*map(dict, layers.values())))
         return replace(self, variables=merged, layers=layers, stored=stored, local_variables=self.variables)

@@ -13,80 +13,86 @@ from .objects import Objects
 Entry = dict[str, Any]
 
 
-def either(plain: Node, deployed: Node) -> Any:
+def choose_setting(plain: Node, deployed: Node) -> Any:
     """Return a setting that can be written at two places. Raises ComposeError if they disagree."""
     if plain.value is not None and deployed.value is not None and plain.value != deployed.value:
         raise plain.error(f"{deployed.key} in line {deployed.line} has another value; remove one of them")
     return deployed.value if plain.value is None else plain.value
 
 
-def resources_of(service: Node, objects: Objects) -> Entry:
+def translate_resources(service: Node, objects: Objects) -> Entry:
     """Return the options of swarm_service for a service's resources."""
     limits, reserved = (service["deploy"]["resources"][key] for key in ("limits", "reservations"))
-    cpus = either(service["cpus"], limits["cpus"])
+    cpus = choose_setting(service["cpus"], limits["cpus"])
     if cpus is None and service.get("cpu_quota", 0) > 0:
         cpus = service.get("cpu_quota") / (service.get("cpu_period") or 100_000)
-    memory = either(service["mem_limit"], limits["memory"])
-    pids = either(service["pids_limit"], limits["pids"])
+    memory = choose_setting(service["mem_limit"], limits["memory"])
+    pids = choose_setting(service["pids_limit"], limits["pids"])
     return {
         "limits": {
             "cpus": cpus,
             "memory": memory if memory != -1 else None,
             "pids": pids if pids != -1 else None,
-            "swap": _swap(service["memswap_limit"], memory),
+            "swap": _compute_swap_limit(service["memswap_limit"], memory),
             "memory_swappiness": service.get("mem_swappiness"),
         },
         "reservations": {
             "cpus": reserved.get("cpus"),
-            "memory": either(service["mem_reservation"], reserved["memory"]),
-            "generic": _generic(reserved["generic_resources"]),
+            "memory": choose_setting(service["mem_reservation"], reserved["memory"]),
+            "generic": _translate_generic_resources(reserved["generic_resources"]),
         },
-        "gpus": _gpus([*service["gpus"], *reserved["devices"]], objects),
-        "devices": [_device(item) for item in service["devices"]] or None,
+        "gpus": _translate_gpus([*service["gpus"], *reserved["devices"]], objects),
+        "devices": [_translate_device(item) for item in service["devices"]] or None,
         "shm_size": str(service.get("shm_size")) if service["shm_size"] else None,
-        "ulimits": [_ulimit(name, node) for name, node in sorted(service["ulimits"].items())],
-        "privileges": _privileges(service, objects) or None,
-        "pid": _namespace(service["pid"], ("private",), objects),
-        "ipc": _ipc(service, objects),
+        "ulimits": [_translate_ulimit(name, node) for name, node in sorted(service["ulimits"].items())],
+        "privileges": _translate_privileges(service, objects) or None,
+        "pid": _translate_namespace(service["pid"], ("private",), objects),
+        "ipc": _translate_ipc(service, objects),
     }
 
 
-def _namespace(given: Node, own: tuple[str, ...], objects: Objects) -> str | None:
-    """`own` are the values that ask for nothing but what every task has."""
+def _translate_namespace(given: Node, own: tuple[str, ...], objects: Objects) -> str | None:
+    """Return "host", or None for a private namespace. `own` are the values that mean a private namespace."""
     if not given or given.value in own:
         return None
     if given.value.startswith(("service:", "container:")):
-        objects.findings.refuse(given, "tasks cannot share a namespace; run both programs in one, or write host")
+        objects.findings.refuse(
+            given, "tasks cannot share a namespace; run both programs in one container, or set the value to host"
+        )
     elif given.value != "host":
         objects.findings.refuse(given, f"{given.value!r} is not {' or '.join(('host', *own))}")
     return "host"
 
 
-def _ipc(service: Node, objects: Objects) -> str | None:
-    """On one machine, all containers with `ipc: host` share their memory."""
+def _translate_ipc(service: Node, objects: Objects) -> str | None:
+    """Translate `ipc`, and warn if several services expect shared memory.
+
+    On one machine, all containers with `ipc: host` share their memory."""
     services = objects.project.document["services"]
     if service.get("ipc") == "host" and sum(it.get("ipc") == "host" for _name, it in services.items()) > 1:
         message = "only tasks on one host share memory; if these services must, give them one placement constraint"
         objects.findings.warn(service["ipc"], message)
-    return _namespace(service["ipc"], ("private", "shareable"), objects)
+    return _translate_namespace(service["ipc"], ("private", "shareable"), objects)
 
 
-def _swap(total: Node, memory: int | None) -> int | None:
-    """Compose limits memory and swap together. A service limits the swap."""
+def _compute_swap_limit(total: Node, memory: int | None) -> int | None:
+    """Return the swap limit. Compose limits memory and swap together. A service limits the swap."""
     if not total:
         return None
     if not memory or -1 < total.value < memory:
-        raise total.error("it counts memory and swap together, so it needs a mem_limit that is not larger")
+        raise total.error(
+            "memswap_limit is the sum of memory and swap; set a mem_limit that is not larger than memswap_limit"
+        )
     return -1 if total.value == -1 else int(total.value - memory)
 
 
-def _ulimit(name: str, node: Node) -> Entry:
+def _translate_ulimit(name: str, node: Node) -> Entry:
     if node.get("soft") is None or node.get("hard") is None:
         raise node.error("write one number, or both soft and hard")
     return {"name": name, "soft": node.get("soft"), "hard": node.get("hard")}
 
 
-def _generic(given: Node) -> Entry | None:
+def _translate_generic_resources(given: Node) -> Entry | None:
     kinds: dict[str, list[str]] = {}
     for item in given:
         spec = item["discrete_resource_spec"] or item["named_resource_spec"]
@@ -96,7 +102,7 @@ def _generic(given: Node) -> Entry | None:
     return kinds or None
 
 
-def _gpus(requests: list[Node], objects: Objects) -> str | None:
+def _translate_gpus(requests: list[Node], objects: Objects) -> str | None:
     report = objects.findings.warn if objects.stack_file else objects.findings.refuse
     found = None
     for item in requests:
@@ -114,14 +120,14 @@ def _gpus(requests: list[Node], objects: Objects) -> str | None:
     return found
 
 
-def _device(item: Node) -> str:
+def _translate_device(item: Node) -> str:
     source = item.get("source", "")
     if not source.startswith("/"):
         raise item.error(f"{source!r} is not a path such as /dev/fuse; for a GPU, set gpus")
     return f"{source}:{item.get('target', source)}:{item.get('permissions', 'rwm')}"
 
 
-def _privileges(service: Node, objects: Objects) -> Entry:
+def _translate_privileges(service: Node, objects: Objects) -> Entry:
     found: Entry = {"credential_spec": service.get("credential_spec")} if service["credential_spec"] else {}
     for item in service["security_opt"]:
         name, value, *_rest = [*re.split("[:=]", item.value, maxsplit=1), "true"]
@@ -134,11 +140,11 @@ def _privileges(service: Node, objects: Objects) -> Entry:
             found["seccomp"] = {"mode": value}
         elif name == "seccomp":
             request = objects.project.request
-            profile = request.content(item.holding(os.path.join(request.folder, value)))
+            profile = request.content(item.replace_value(os.path.join(request.folder, value)))
             found["seccomp"] = {"profile": base64.b64encode(profile).decode()}
         elif name == "label" and part in ("disable", "user", "role", "type", "level"):
             found.setdefault("selinux", {})[part] = label or True
         else:
             known = "no-new-privileges, seccomp, label and apparmor=unconfined"
-            objects.findings.refuse(item, f"services do not have the option {item.value}; they have {known}")
+            objects.findings.refuse(item, f"services do not support the option {item.value}; they support {known}")
     return found

@@ -8,13 +8,13 @@ from typing import Any
 
 from ..deploy.desired import BRACES
 from ..resources.stack import IMAGE_LABEL
-from .labels import labels_of
+from .labels import translate_labels
 from .local_paths import LocalPaths
-from .mounts import mounts_of
-from .networking import networks_of, ports_of, routed_port
+from .mounts import translate_mounts
+from .networking import make_route_port_label, translate_networks, translate_ports
 from .nodes import Node
 from .objects import Objects
-from .resources import either, resources_of
+from .resources import choose_setting, translate_resources
 
 _SAME_NAME = (
     *("working_dir", "user", "hostname", "tty", "init", "read_only", "stop_signal", "stop_grace_period", "cap_add"),
@@ -27,44 +27,46 @@ _CONDITIONS = {"no": "none", "none": "none", "always": "any", "unless-stopped": 
 Entry = dict[str, Any]
 
 
-def service_of(name: str, service: Node, image: str, is_job: bool, objects: Objects, local: LocalPaths) -> Entry:
+def translate_service(name: str, service: Node, image: str, is_job: bool, objects: Objects, local: LocalPaths) -> Entry:
     """Return the options for a service. Raises ComposeError, and adds further errors to the findings."""
     deploy = service["deploy"]
-    mounts, files = mounts_of(service, objects, local)
-    ports, port_labels = ports_of(service, objects)
-    labels, container_labels = labels_of(service, objects)
+    mounts, files = translate_mounts(service, objects, local)
+    ports, port_labels = translate_ports(service, objects)
+    labels, container_labels = translate_labels(service, objects)
     params = {
         "image": image,
         **{key: service.get(key) for key in _SAME_NAME},
         **{option: service.get(key) for key, option in _RENAMED.items()},
-        **_command(service, objects),
-        "env": _environment(service["environment"], objects),
+        **_translate_command(service, objects),
+        "env": _translate_environment(service["environment"], objects),
         "sysctls": service.get("sysctls") or None,
         "container_labels": container_labels,
-        "labels": {**routed_port(service, labels, objects), **labels, **port_labels, IMAGE_LABEL: image},
-        "hosts": _hosts(service["extra_hosts"]),
-        "networks": networks_of(name, service, objects),
+        "labels": {**make_route_port_label(service, labels, objects), **labels, **port_labels, IMAGE_LABEL: image},
+        "hosts": _translate_extra_hosts(service["extra_hosts"]),
+        "networks": translate_networks(name, service, objects),
         "publish": ports,
         "mounts": mounts,
-        "secrets": [objects.reference("secrets", item) for item in service["secrets"]],
-        "configs": [*(objects.reference("configs", item) for item in service["configs"]), *files],
-        "healthcheck": _health(service["healthcheck"]),
+        "secrets": [objects.add_reference("secrets", item) for item in service["secrets"]],
+        "configs": [*(objects.add_reference("configs", item) for item in service["configs"]), *files],
+        "healthcheck": _translate_healthcheck(service["healthcheck"]),
         "endpoint_mode": deploy.get("endpoint_mode"),
-        "placement": _placement(service),
-        "restart_config": _restart(service, is_job, objects),
-        **_count(service, is_job, objects),
-        **resources_of(service, objects),
+        "placement": _translate_placement(service),
+        "restart_config": _translate_restart_policy(service, is_job, objects),
+        **_translate_mode(service, is_job, objects),
+        **translate_resources(service, objects),
     }
     for key in ("update_config", "rollback_config"):
         given = {name: node.value for name, node in deploy[key].items() if node.value is not None}
-        defaults = {} if objects.stack_file or is_job else _safe_rollout(key, params)
+        defaults = {} if objects.stack_file or is_job else _choose_rollout_defaults(key, params)
         if deploy[key].value is not None or defaults:
             params[key] = {"parallelism": 1, **defaults, **given}
     return {key: value for key, value in params.items() if value is not None}
 
 
-def _safe_rollout(key: str, params: Entry) -> Entry:
-    """Start the new task first, unless two tasks must not run side by side. Roll a failed update back."""
+def _choose_rollout_defaults(key: str, params: Entry) -> Entry:
+    """Return the defaults of `update_config` or `rollback_config`.
+
+    The new task starts first, unless two tasks must not run side by side. A failed update is rolled back."""
     exclusive = (
         any(
             mount["type"] not in ("tmpfs", "content") and mount.get("source") and not mount.get("readonly")
@@ -82,8 +84,8 @@ def _safe_rollout(key: str, params: Entry) -> Entry:
     return {**order, "failure_action": "rollback"} if key == "update_config" and not may_exit else order
 
 
-def _command(service: Node, objects: Objects) -> Entry:
-    entrypoint, command = (_words(service[key], objects) for key in ("entrypoint", "command"))
+def _translate_command(service: Node, objects: Objects) -> Entry:
+    entrypoint, command = (_split_command(service[key], objects) for key in ("entrypoint", "command"))
     if entrypoint not in ([], [""]) or objects.stack_file:
         return {"command": entrypoint, "args": command}
     if not command:
@@ -91,8 +93,10 @@ def _command(service: Node, objects: Objects) -> Entry:
     return {"command": command}
 
 
-def _words(given: Node, objects: Objects) -> Any:
-    """Compose ends a command that is a string at its first shell operator, because no shell runs it."""
+def _split_command(given: Node, objects: Objects) -> Any:
+    """Return the words of a command.
+
+    Compose ends a command that is a string at its first shell operator, because no shell runs it."""
     cut = None if objects.stack_file else _BEFORE_OPERATOR.match(given.text)
     if cut is None:
         return given.plain()
@@ -100,15 +104,17 @@ def _words(given: Node, objects: Objects) -> Any:
     return shlex.split(cut[1])
 
 
-def _environment(given: Node, objects: Objects) -> dict[str, str]:
-    """The cluster expands templates in variables, and Compose does not. So quote braces that are not meant for it."""
+def _translate_environment(given: Node, objects: Objects) -> dict[str, str]:
+    """Return a service's variables, with the braces quoted that are not a Swarm template.
+
+    The cluster expands templates in variables, and Compose does not."""
     found = {name: node.value for name, node in given.items() if node.value is not None}
     stored = [it.value for it in objects.project.request.stored.values() if "{{" in it.value]
-    return {name: _quoted(text, stored, objects.stack_file) for name, text in found.items()}
+    return {name: _quote_braces(text, stored, objects.stack_file) for name, text in found.items()}
 
 
-def _quoted(text: str, stored: list[str], stack_file: bool) -> str:
-    """A stored value is never a template."""
+def _quote_braces(text: str, stored: list[str], stack_file: bool) -> str:
+    """Quote the braces that the cluster must not expand. A stored value is never a template."""
     pattern = "|".join(re.escape(value) for value in sorted(stored, key=len, reverse=True) if value in text)
     pieces = re.split(f"({pattern})", text) if pattern else [text]  # every second one is stored
     if not stack_file and not SWARM_TEMPLATE.search("".join(pieces[::2])):
@@ -116,17 +122,17 @@ def _quoted(text: str, stored: list[str], stack_file: bool) -> str:
     return "".join(piece.replace("{{", BRACES) if index % 2 else piece for index, piece in enumerate(pieces))
 
 
-def _hosts(given: Node) -> dict[str, list[str]]:
+def _translate_extra_hosts(given: Node) -> dict[str, list[str]]:
     return {name: [item.value.strip("[]") for item in node] for name, node in given.items()}
 
 
-def _health(given: Node) -> Entry | None:
+def _translate_healthcheck(given: Node) -> Entry | None:
     if given["disable"]:
         return {"test": ["NONE"]}
     return {key: node.plain() for key, node in given.items() if key != "disable"} or None
 
 
-def _placement(service: Node) -> Entry:
+def _translate_placement(service: Node) -> Entry:
     given = service["deploy"]["placement"]
     system, machine = f"{service.get('platform', '')}/".split("/")[:2]
     return {
@@ -137,8 +143,8 @@ def _placement(service: Node) -> Entry:
     }
 
 
-def _count(service: Node, is_job: bool, objects: Objects) -> Entry:
-    mode, replicas = service["deploy"].get("mode"), either(service["scale"], service["deploy"]["replicas"])
+def _translate_mode(service: Node, is_job: bool, objects: Objects) -> Entry:
+    mode, replicas = service["deploy"].get("mode"), choose_setting(service["scale"], service["deploy"]["replicas"])
     if not objects.stack_file:
         mode = (mode or "replicated").removesuffix("-job") + ("-job" if is_job else "")
         replicas = 1 if replicas is None and mode.startswith("replicated") else replicas
@@ -147,7 +153,7 @@ def _count(service: Node, is_job: bool, objects: Objects) -> Entry:
     return {"mode": mode, "replicas": replicas, "max_concurrent": replicas if mode == "replicated-job" else None}
 
 
-def _restart(service: Node, is_job: bool, objects: Objects) -> Entry | None:
+def _translate_restart_policy(service: Node, is_job: bool, objects: Objects) -> Entry | None:
     policy = service["deploy"]["restart_policy"]
     if policy:
         found = {key: node.value for key, node in policy.items() if node.value is not None}
@@ -156,7 +162,7 @@ def _restart(service: Node, is_job: bool, objects: Objects) -> Entry | None:
             raise policy["condition"].error(f"{word!r} is not none, on-failure or any")
         found.update({"condition": _CONDITIONS.get(word, word)} if word else {})
     else:
-        found = _plain_restart(service["restart"], objects)
+        found = _parse_restart(service["restart"], objects)
     if is_job and not objects.stack_file:
         # A deployment waits for its jobs, so a job must fail for good at some point.
         retries = found.get("condition", "any" if policy else "none") != "none"
@@ -165,7 +171,7 @@ def _restart(service: Node, is_job: bool, objects: Objects) -> Entry | None:
     return found or None
 
 
-def _plain_restart(given: Node, objects: Objects) -> Entry:
+def _parse_restart(given: Node, objects: Objects) -> Entry:
     word = "no" if given.value == "false" else given.value
     if not word or (word == "no" and objects.stack_file):
         return {}

@@ -13,8 +13,8 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from .nodes import RESET, Findings, Node, suggestion
-from .variables import MissingVariable, blanks_in, references_in, substitute
+from .nodes import RESET, Findings, Node, suggest_word
+from .variables import MissingVariable, find_blanks, find_references, substitute_variables
 
 
 class KeySupport(enum.Enum):
@@ -96,109 +96,113 @@ class Checker:
     stack_file: bool
     local_variables: Mapping[str, str] | None = None  # if the cluster has given some: `variables` without them
 
-    def document(self, node: Node, shape: Shape) -> Node:
+    def check_document(self, node: Node, shape: Shape) -> Node:
         """Return the checked form of a parsed document. Errors go to `findings`."""
         self.findings.services.update(name for name, _service in node["services"].items())
-        return self._check(self._substituted(node, ""), shape, "")
+        return self._check_node(self._substitute_variables(node, ""), shape, "")
 
-    def absolute(self, path: str) -> str:
+    def resolve_path(self, path: str) -> str:
         """Resolve a path of the file."""
         return os.path.normpath(os.path.join(self.folder, os.path.expanduser(path)))
 
-    def _substituted(self, node: Node, key: str) -> Node:
+    def _substitute_variables(self, node: Node, key: str) -> Node:
         node = replace(node, key=key)
         if isinstance(node.value, dict):
             # Top-level extensions only hold anchors, which are substituted where they are used.
             parts = [(name, part) for name, part in node.items() if key or not name.startswith("x-")]
-            return node.holding({name: self._substituted(part, node.below(name)) for name, part in parts})
+            return node.replace_value(
+                {name: self._substitute_variables(part, node.join_key(name)) for name, part in parts}
+            )
         if isinstance(node.value, list):
-            return node.holding([self._substituted(part, key) for part in node])
+            return node.replace_value([self._substitute_variables(part, key) for part in node])
         if not isinstance(node.value, str) or "$" not in node.value:
             return node
 
-        def unset(name: str) -> None:
+        def warn_of_unset_variable(name: str) -> None:
             self.findings.lacks_variable = True
             self.findings.warn(node, f"the variable {name} is not set and counts as empty", fact=f"unset {name}")
 
         try:
-            text = substitute(node.value, self.variables, unset)
-            self.findings.blanks += blanks_in(node.value, self.variables, node.says(""))
+            text = substitute_variables(node.value, self.variables, warn_of_unset_variable)
+            self.findings.blanks += find_blanks(node.value, self.variables, node.locate_message(""))
         except ValueError as error:
             self.findings.lacks_variable |= isinstance(error, MissingVariable)
             self.findings.refuse(node, str(error))
-            return node.holding(None)
+            return node.replace_value(None)
         base = self.folder if self._is_from_pwd(node.value, text) else ""
-        return replace(node, value=text, text=text, pwd_base=base, variables=tuple(sorted(references_in(node.value))))
+        return replace(node, value=text, text=text, pwd_base=base, variables=tuple(sorted(find_references(node.value))))
 
     def _is_from_pwd(self, written: str, text: str) -> bool:
-        """Whether a value starts at this machine's working folder. An env file may have put $PWD into a variable."""
+        """Return whether a value starts at this machine's working folder.
+
+        An env file may have put $PWD into a variable."""
         pwd = self.variables.get("PWD", "")
         if not written.startswith("$") or not text.startswith(pwd) or not os.path.isdir(pwd):
             return False
         return bool(re.match(r"[^/]*\$\{?PWD\b", written)) or text.startswith(f"{pwd}/..")
 
-    def _check(self, node: Node, shape: Shape, key: str) -> Node:
+    def _check_node(self, node: Node, shape: Shape, key: str) -> Node:
         node = replace(node, key=key)
         if node.value is None or node.tag == RESET:
-            return node.holding(None)
+            return node.replace_value(None)
         try:
             if isinstance(shape, Unchecked):
                 return node
             if isinstance(shape, Scalar):
-                return node.holding(self._scalar(node, shape))
+                return node.replace_value(self._check_scalar(node, shape))
             if isinstance(shape, Items):
-                return node.holding(self._items(node, shape))
-            return node.holding(self._mapping(node, shape))
+                return node.replace_value(self._check_items(node, shape))
+            return node.replace_value(self._check_mapping(node, shape))
         except ValueError as error:
             self.findings.refuse(node, str(error))
-            return node.holding(None)
+            return node.replace_value(None)
 
-    def _scalar(self, node: Node, shape: Scalar) -> Any:
+    def _check_scalar(self, node: Node, shape: Scalar) -> Any:
         if isinstance(node.value, (dict, list)) and not shape.may_be_mapping:
             hint = '; put text that contains ": " in quotes' if isinstance(node.value, dict) else ""
-            raise ValueError(f"expected a single value, not {_kind(node)}{hint}")
+            raise ValueError(f"expected a single value, not {_describe_kind(node)}{hint}")
         value = shape.convert(node)
         is_local = shape.is_path and value and not (shape.may_be_url and is_url(value))
         if is_local and node.variables:
-            self.findings.chosen_paths.append(node.holding(self.absolute(value)))
-        return self.absolute(value) if is_local else value
+            self.findings.chosen_paths.append(node.replace_value(self.resolve_path(value)))
+        return self.resolve_path(value) if is_local else value
 
-    def _items(self, node: Node, shape: Items) -> list[Node]:
+    def _check_items(self, node: Node, shape: Items) -> list[Node]:
         if shape.short and not isinstance(node.value, list):
             node = node.wrap(shape.short(node))
         if not isinstance(node.value, list) and node.value not in ("", {}):
-            raise ValueError(f"expected a list, not {_kind(node)}; start each item with a dash")
+            raise ValueError(f"expected a list, not {_describe_kind(node)}; start each item with a dash")
         found = []
         for item in node:
             try:
-                found += [self._check(part, shape.item, node.key) for part in _expanded(item, shape)]
+                found += [self._check_node(part, shape.item, node.key) for part in _expand_item(item, shape)]
             except ValueError as error:
                 self.findings.refuse(item, str(error))
         found = [item for item in found if item.value is not None]
         return list({shape.identity(item): item for item in found}.values()) if shape.identity else found
 
-    def _mapping(self, node: Node, shape: Names | Fields) -> dict[str, Node]:
+    def _check_mapping(self, node: Node, shape: Names | Fields) -> dict[str, Node]:
         if shape.short and not isinstance(node.value, dict):
             node = node.wrap(shape.short(node))
         if not isinstance(node.value, dict) and node.value not in ("", []):
-            raise ValueError(f"expected a mapping, not {_kind(node)}")
+            raise ValueError(f"expected a mapping, not {_describe_kind(node)}")
         if isinstance(shape, Names):
-            return {name: self._check(part, shape.item, node.below(name)) for name, part in node.items()}
-        known = [(name, part) for name, part in node.items() if self._admits(shape, name, part, node.below(name))]
-        found = {name: self._check(part, shape.keys[name].shape, node.below(name)) for name, part in known}
+            return {name: self._check_node(part, shape.item, node.join_key(name)) for name, part in node.items()}
+        known = [(name, part) for name, part in node.items() if self._admit_key(shape, name, part, node.join_key(name))]
+        found = {name: self._check_node(part, shape.keys[name].shape, node.join_key(name)) for name, part in known}
         if "source" in found and found["source"] and "type" in found and found["type"].value == "bind":
-            found["source"] = found["source"].holding(self.absolute(found["source"].value))
+            found["source"] = found["source"].replace_value(self.resolve_path(found["source"].value))
         return found
 
-    def _admits(self, shape: Fields, name: str, node: Node, key: str) -> bool:
+    def _admit_key(self, shape: Fields, name: str, node: Node, key: str) -> bool:
         node = replace(node, key=key)
         if name.startswith("x-"):
             return False
         if name not in shape.keys:
             if self.stack_file and (not shape.strict or name == "cgroupns_mode"):
-                self.findings.warn(node, f"the key is unknown and has no effect{suggestion(name, shape.keys)}")
+                self.findings.warn(node, f"the key is unknown and has no effect{suggest_word(name, shape.keys)}")
             else:
-                self.findings.refuse(node, f"unknown key{suggestion(name, shape.keys)}")
+                self.findings.refuse(node, f"unknown key{suggest_word(name, shape.keys)}")
             return False
         if self.stack_file and not shape.keys[name].in_stacks:
             hint = "; mode: compose applies it" if shape.keys[name].support is KeySupport.USED else ""
@@ -208,30 +212,30 @@ class Checker:
 
 
 def is_url(text: str) -> bool:
-    """Whether a build context is not a local folder."""
+    """Return whether a build context is not a local folder."""
     return "://" in text or text.startswith(("git@", "github.com/"))
 
 
-def _expanded(item: Node, shape: Items) -> list[Node]:
+def _expand_item(item: Node, shape: Items) -> list[Node]:
     if shape.each is None or item.value is None or isinstance(item.value, (dict, list)):
         return [item]
     return [replace(item.wrap(one), text=item.text) for one in shape.each(item)]
 
 
-def _kind(node: Node) -> str:
+def _describe_kind(node: Node) -> str:
     return (
         "a mapping" if isinstance(node.value, dict) else "a list" if isinstance(node.value, list) else "a single value"
     )
 
 
-def keys_in(node: Node, shape: Shape) -> Iterator[tuple[Node, Key]]:
+def list_keys(node: Node, shape: Shape) -> Iterator[tuple[Node, Key]]:
     """Yield each key that has a value in a checked node, but not the keys below one that is not used."""
     if isinstance(shape, Fields):
         for name, part in node.items():
             if part:
                 yield part, shape.keys[name]
             if part and shape.keys[name].support is KeySupport.USED:
-                yield from keys_in(part, shape.keys[name].shape)
+                yield from list_keys(part, shape.keys[name].shape)
     elif isinstance(shape, (Items, Names)):
         for part in [*node, *(part for _name, part in node.items())]:
-            yield from keys_in(part, shape.item)
+            yield from list_keys(part, shape.item)

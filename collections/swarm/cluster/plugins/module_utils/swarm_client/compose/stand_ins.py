@@ -17,8 +17,8 @@ from ..resources.inputs import is_env_name
 from .env_files import EnvFiles
 from .nodes import ComposeError, Node
 from .request import DOT_ENV, Request
-from .variables import entries_of, raw_env_file
-from .yaml_text import decode
+from .variables import parse_entries, parse_raw_env_file
+from .yaml_text import decode_text
 
 _PLAIN = re.compile(r"[\w@%+=:,./-]*", re.ASCII)
 _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\n": "\\n", "\r": "\\r"})
@@ -68,7 +68,7 @@ def _list_sent_files(document: Node, request: Request) -> Iterator[str]:
 
 def _write_stand_in(path: str, members: list[str], is_imported: bool, request: Request, files: EnvFiles) -> StandIn:
     file = os.path.relpath(path, request.folder)
-    local = {} if request.lacks(path) else _split_entries(request.content(Node(path, "")), file)
+    local = {} if request.lacks_file(path) else _split_entries(request.content(Node(path, "")), file)
     members = [*members, *(name for name in local if file == DOT_ENV and name in request.stored)]
     lines = {name: f"{name}={quote_value(files.choose_value(name, file))}" for name in sorted(members)}
     files.handed.update(lines)
@@ -76,7 +76,7 @@ def _write_stand_in(path: str, members: list[str], is_imported: bool, request: R
     own, left_out = ([], only_here) if is_imported else (only_here, [])
     files.notes.append(f"Tasks get the file {file} with the stored variables.")
     if left_out:
-        files.notes.append(f"That file lacks {', '.join(left_out)}, which only this machine's {file} has.")
+        files.notes.append(f"The tasks' {file} lacks {', '.join(left_out)}, which only this machine's {file} has.")
     own_lines = [OWN_HEADER, *(local[name] for name in own)] if own else []
     text = "\n".join([STAND_IN_HEADER, *lines.values(), *own_lines, ""])
     return StandIn(text.encode(errors="surrogateescape"), own)
@@ -84,11 +84,11 @@ def _write_stand_in(path: str, members: list[str], is_imported: bool, request: R
 
 def _split_entries(data: bytes, file: str) -> Mapping[str, str]:
     """Return each entry as it is written. The application may read another dialect than Compose does."""
-    lines = decode(data, file).split("\n")
+    lines = decode_text(data, file).split("\n")
     try:
-        starts = [(line - 1, name) for line, name, _template in entries_of(data, file)]
+        starts = [(line - 1, name) for line, name, _template in parse_entries(data, file)]
     except ComposeError:
-        return {name: f"{name}={value}" for name, value in raw_env_file(data, file, {}).items()}
+        return {name: f"{name}={value}" for name, value in parse_raw_env_file(data, file, {}).items()}
     ends = [*(start for start, _name in starts[1:]), len(lines)]
     return {name: "\n".join(lines[start:end]).rstrip() for (start, name), end in zip(starts, ends, strict=False)}
 

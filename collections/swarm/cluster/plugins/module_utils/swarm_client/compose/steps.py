@@ -6,9 +6,9 @@ import functools
 from typing import Any
 
 from ..deploy.desired import Step
-from .mounts import is_plain_volume, ties_to_a_host
+from .mounts import is_plain_volume, is_tied_to_host
 from .nodes import Node
-from .order import links_of
+from .order import read_links
 
 _KEYS = {
     "CapabilityAdd": "cap_add",
@@ -39,17 +39,19 @@ _KEYS = {
 """For each field or label of a spec that the cluster may refuse, the keys that set it."""
 
 
-def step_of(service: Node, params: dict[str, Any], after: dict[str, str], build: str | None, local: list[str]) -> Step:
-    """`local` is from one_machine.py."""
+def make_step(
+    service: Node, params: dict[str, Any], after: dict[str, str], build: str | None, local: list[str]
+) -> Step:
+    """Return a service's deployment step. `local` are its host resources, from one_machine.py."""
     is_placed = bool(params["placement"]["constraints"]) or params.get("mode", "").startswith("global")
     plain = [mount["source"] for mount in params["mounts"] if is_plain_volume(mount)]
-    fixed = [mount for mount in params["mounts"] if ties_to_a_host(mount) and not is_plain_volume(mount)]
+    fixed = [mount for mount in params["mounts"] if is_tied_to_host(mount) and not is_plain_volume(mount)]
     tied = bool(params.get("devices") or fixed or set(local) - set(plain))
     return Step(
         after=after,
         build=build,
         pull=service.get("pull_policy", "").startswith(("always", "daily", "weekly", "every_", "refresh")),
-        links=links_of(service),
+        links=read_links(service),
         stays=not is_placed and (tied or bool(plain)),
         tied=tied and not is_placed,
         volumes=plain,
@@ -57,17 +59,17 @@ def step_of(service: Node, params: dict[str, Any], after: dict[str, str], build:
         external=[mount["source"] for mount in params["mounts"] if is_plain_volume(mount) and "labels" not in mount],
         local=local,
         addressed_ports=[item.get("target") for item in service["ports"] if item.get("host_ip")],
-        places=_places(service),
+        places=_locate_fields(service),
     )
 
 
-def _places(service: Node) -> dict[str, str]:
-    """If several keys set a field, the service's own line stands for it."""
-    found = {"": service.says("")}
+def _locate_fields(service: Node) -> dict[str, str]:
+    """Return the file and line that set each field. A field that several keys set uses the service's own line."""
+    found = {"": service.locate_message("")}
     for part, keys in _KEYS.items():
         nodes = [functools.reduce(Node.__getitem__, key.split("."), service) for key in keys.split()]
         if len(written := list(filter(None, nodes))) == 1:
-            found[part] = written[0].says("")
+            found[part] = written[0].locate_message("")
     labels = (*service["labels"].items(), *service["deploy"]["labels"].items())
-    found |= {name: node.says("") for name, node in labels if name.startswith(("swarm.", "com.docker."))}
+    found |= {name: node.locate_message("") for name, node in labels if name.startswith(("swarm.", "com.docker."))}
     return found

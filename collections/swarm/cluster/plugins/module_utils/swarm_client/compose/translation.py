@@ -10,22 +10,22 @@ from ..deploy.desired import Recipe, Step, VariableFacts
 from ..resources.service_values import image_name
 from ..resources.stack_variables import digest_of
 from . import stored
-from .builds import Build, build_of, image_of, with_bases
+from .builds import Build, image_of, include_base_digests, translate_build
 from .folder_kinds import Recall, nothing_deployed
-from .former_name import former_values
+from .former_name import find_former_values
 from .keys import FILE
-from .labels import warn_about_replaced
+from .labels import warn_about_replaced_labels
 from .local_paths import LocalPaths
-from .mounts import stray_paths
+from .mounts import find_stray_paths
 from .networking import check_published_once
 from .nodes import ComposeError, Node
 from .objects import Objects
-from .one_machine import local_things, warn_about_sockets, without_loners
-from .order import Needs, conditions_of, in_cluster, jobs_in, label_of, needs_of
+from .one_machine import drop_unshared_resources, list_host_resources, warn_about_sockets
+from .order import Needs, find_dependencies, find_jobs, make_dependency_label, resolve_conditions, to_cluster_name
 from .project import Project
-from .services import service_of
-from .shapes import KeySupport, keys_in
-from .steps import step_of
+from .services import translate_service
+from .shapes import KeySupport, list_keys
+from .steps import make_step
 from .uses import Uses
 
 _SERVICE_NAME = re.compile(r"[a-zA-Z0-9]([-_]*[a-zA-Z0-9])*")
@@ -43,80 +43,88 @@ class Translation:
 
 def translate(project: Project, recall: Recall = nothing_deployed) -> Translation:
     """Translate a project. Raises ComposeError with all errors that it found."""
-    with stored.masking(project.request, project.findings):
-        return _translate(project, recall)
+    with stored.mask_stored_values(project.request, project.findings):
+        return _translate_unmasked_project(project, recall)
 
 
-def _translate(project: Project, recall: Recall) -> Translation:
+def _translate_unmasked_project(project: Project, recall: Recall) -> Translation:
     objects, findings, services = Objects(project), project.findings, project.document["services"]
     if not services:
         hint = f"; {', '.join(project.inactive)} need a profile" if project.inactive else ""
         raise services.error(f"the file declares no services{hint}")
     if not project.name:
-        raise ComposeError("the folder's name gives no name for the stack; set name in the compose file")
-    _report_fates(project)
+        raise ComposeError("cannot derive a stack name from the folder's name; set name in the compose file")
+    _report_unsupported_keys(project)
     check_published_once(services, objects)
-    needs = needs_of(project)
-    jobs = jobs_in(needs) | {name for name, node in services.items() if node["deploy"].get("mode", "").endswith("-job")}
-    after = {name: conditions_of(awaited, jobs) for name, awaited in needs.items()}
-    built, local, found = _builds(services, objects), LocalPaths(objects, recall), {}
+    needs = find_dependencies(project)
+    jobs = find_jobs(needs) | {
+        name for name, node in services.items() if node["deploy"].get("mode", "").endswith("-job")
+    }
+    after = {name: resolve_conditions(awaited, jobs) for name, awaited in needs.items()}
+    built, local, found = _translate_builds(services, objects), LocalPaths(objects, recall), {}
     for name, service in services.items():
-        with findings.collecting():
+        with findings.collect_errors():
             _check_name(name, service, project)
-            params = service_of(name, service, image_of(name, service, project), name in jobs, objects, local)
-            params["labels"].update(label_of(after[name]))
-            warn_about_replaced(service, params, objects)
-            found[in_cluster(name)] = params
+            params = translate_service(name, service, image_of(name, service, project), name in jobs, objects, local)
+            params["labels"].update(make_dependency_label(after[name]))
+            warn_about_replaced_labels(service, params, objects)
+            found[to_cluster_name(name)] = params
     for kind in objects.blobs if objects.stack_file else ():  # a stack also has those that no service uses
         for key, entry in project.document[kind].items():
-            with findings.collecting():
-                objects.blob(kind, key, entry)
+            with findings.collect_errors():
+                objects.add_blob(kind, key, entry)
     findings.stop_if_refused()
     desired: dict[str, Any] = {"services": found, "networks": dict(sorted(objects.networks.items())), **objects.blobs}
-    desired.update(steps=_steps(project, found, after, built), places=objects.places, variables=_variables(project))
+    desired.update(
+        steps=_make_steps(project, found, after, built),
+        places=objects.places,
+        variables=_collect_variable_facts(project),
+    )
     if not objects.stack_file:
         warn_about_sockets(services, findings)
         desired.update(
-            inactive=list(map(in_cluster, project.inactive)),
-            builds=_recipes(built, local, project),
-            folders=local.described(),
+            inactive=list(map(to_cluster_name, project.inactive)),
+            builds=_make_recipes(built, local, project),
+            folders=local.describe_folders(),
             gaps=local.gaps,
             outer_copies=local.list_outer_copies(),
-            former_values=former_values(project),
-            strays=[it for name, node in services.items() for it in stray_paths(in_cluster(name), node, project)],
+            former_values=find_former_values(project),
+            strays=[
+                it for name, node in services.items() for it in find_stray_paths(to_cluster_name(name), node, project)
+            ],
         )
     builds = {build.digest: build for build in built.values()}
     builds.update({digest: Build(digest, [], content) for digest, content in local.images.values()})
     return Translation(desired, objects.contents, builds)
 
 
-def _variables(project: Project) -> VariableFacts:
+def _collect_variable_facts(project: Project) -> VariableFacts:
     unset = {
-        in_cluster(name): [key for key, node in service["environment"].items() if node.value is None]
+        to_cluster_name(name): [key for key, node in service["environment"].items() if node.value is None]
         for name, service in project.document["services"].items()
     }
     uses = None if project.request.stack_file else Uses(project)
     return VariableFacts(
         has_stored=bool(project.request.stored),
         digest=digest_of(project.request.stored),
-        confidential=stored.confidential(project.request),
+        confidential=stored.find_confidential_values(project.request),
         notes=list(project.notes),
-        build_notes=stored.build_arguments(project.document, project.request),
+        build_notes=stored.describe_build_arguments(project.document, project.request),
         stored_arguments={
-            in_cluster(name): stored.arguments_of(service, project.request)
+            to_cluster_name(name): stored.list_stored_arguments(service, project.request)
             for name, service in project.document["services"].items()
         },
-        emptied=stored.emptied(project.request),
+        emptied=stored.describe_emptied_values(project.request),
         blanks=project.findings.blanks,
         unset=unset,
         uses=uses.all if uses else [],
         mounted_folders=uses.folders if uses else {},
-        env_files={in_cluster(name): origins.files for name, origins in project.env_origins.items()},
+        env_files={to_cluster_name(name): origins.files for name, origins in project.env_origins.items()},
     )
 
 
-def _report_fates(project: Project) -> None:
-    for node, key in keys_in(project.document, FILE):
+def _report_unsupported_keys(project: Project) -> None:
+    for node, key in list_keys(project.document, FILE):
         if key.support is KeySupport.IGNORED:
             project.findings.warn(node, f"ignored: {key.text}")
         elif key.support is KeySupport.REFUSED and (node.key.rpartition(".")[2], node.value) not in _DEFAULTS:
@@ -128,8 +136,11 @@ _DEFAULTS = (("cgroup", "private"),)
 
 
 def _check_name(name: str, service: Node, project: Project) -> None:
-    full = f"{project.name}_{in_cluster(name)}"
-    if sum(in_cluster(other) == in_cluster(name) for other, _node in project.document["services"].items()) > 1:
+    full = f"{project.name}_{to_cluster_name(name)}"
+    if (
+        sum(to_cluster_name(other) == to_cluster_name(name) for other, _node in project.document["services"].items())
+        > 1
+    ):
         project.findings.refuse(service, f"another service also gets the name {full}; rename one of them")
     if len(full) > _LONGEST_NAME or not _SERVICE_NAME.fullmatch(full):
         project.findings.refuse(
@@ -139,12 +150,12 @@ def _check_name(name: str, service: Node, project: Project) -> None:
         )
 
 
-def _names(name: str, service: Node, project: Project) -> list[str]:
-    """The names that a service's build gets."""
+def _list_image_names(name: str, service: Node, project: Project) -> list[str]:
+    """Return the names that a service's build gets."""
     return [image_name(image_of(name, service, project)), *service["build"].get("tags", [])]
 
 
-def _builds(services: Node, objects: Objects) -> dict[str, Build]:
+def _translate_builds(services: Node, objects: Objects) -> dict[str, Build]:
     """Return the build for each image name. Services with the same build share it."""
     builds: dict[str, Build] = {}
     further: dict[str, Build] = {}
@@ -152,19 +163,22 @@ def _builds(services: Node, objects: Objects) -> dict[str, Build]:
     for name, service in services.items():
         if service["build"].value is None:
             continue
-        with objects.findings.collecting():
-            build, (image, *tags) = build_of(service, objects, hashed), _names(name, service, objects.project)
+        with objects.findings.collect_errors():
+            build, (image, *tags) = (
+                translate_build(service, objects, hashed),
+                _list_image_names(name, service, objects.project),
+            )
             if builds.setdefault(image, build).digest != build.digest:
                 raise service["image"].error(f"another service builds {image} differently; give them different names")
             further.update(dict.fromkeys(map(image_name, tags), build))
-    return with_bases(further | builds, services)
+    return include_base_digests(further | builds, services)
 
 
-def _recipes(built: dict[str, Build], local: LocalPaths, project: Project) -> dict[str, Recipe]:
+def _make_recipes(built: dict[str, Build], local: LocalPaths, project: Project) -> dict[str, Recipe]:
     found: dict[str, Recipe] = {}
     for name, service in project.document["services"].items():
         if service["build"].value is not None:
-            names = _names(name, service, project)
+            names = _list_image_names(name, service, project)
             build = built[names[0]]
             bases = [built[base].digest for base in build.needs]
             entry = found.setdefault(
@@ -178,13 +192,13 @@ def _recipes(built: dict[str, Build], local: LocalPaths, project: Project) -> di
     return found
 
 
-def _steps(project: Project, found: dict[str, Any], after: Needs, built: dict[str, Build]) -> dict[str, Step]:
-    local = without_loners({short: local_things(params) for short, params in found.items()}, found)
+def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: dict[str, Build]) -> dict[str, Step]:
+    local = drop_unshared_resources({short: list_host_resources(params) for short, params in found.items()}, found)
     steps = {}
     for name, service in project.document["services"].items():
-        short = in_cluster(name)
+        short = to_cluster_name(name)
         build = built.get(image_name(found[short]["image"]))
-        steps[short] = step_of(service, found[short], after[name], build.digest if build else None, local[short])
+        steps[short] = make_step(service, found[short], after[name], build.digest if build else None, local[short])
         if blanks := project.blank_env_files.get(name):
             steps[short]["blank_env_files"] = blanks
         if replaced := project.replaced_env_files.get(name):

@@ -17,7 +17,7 @@ from ..deploy.desired import Use
 from ..resources import inputs
 from .folder_kinds import is_file, is_inside, is_local, source_of
 from .nodes import Node
-from .order import in_cluster
+from .order import to_cluster_name
 from .project import NAME_VARIABLE, Project
 from .request import CLUSTER, DOT_ENV, SHELL, Request
 
@@ -36,7 +36,9 @@ def find_source(name: str, request: Request) -> str:
 
 
 class Uses:
-    """`all` has the uses of a project. `sources` has each input's source, or the absolute path of its file: only git
+    """Finds where a project uses its variables and files.
+
+    `all` has the uses of a project. `sources` has each input's source, or the absolute path of its file: only git
     can tell whether that belongs to the project."""
 
     def __init__(self, project: Project) -> None:
@@ -45,23 +47,23 @@ class Uses:
         self.sources: dict[str, str] = {}
         self.folders: dict[str, dict[str, str]] = {}
         further = self._request.sources[1:] if self._request.is_searched else ()
-        self._overrides = {self._request.shown(path): path for path in further if isinstance(path, str)}
+        self._overrides = {self._request.shorten_path(path): path for path in further if isinstance(path, str)}
         for path in self._overrides.values():
             self.sources[inputs.name_file(os.path.relpath(path, self._request.folder))] = path
         self._defaults = {blank["name"]: blank["default"] for blank in project.findings.blanks}
         for name, service in project.document["services"].items():
-            self._add_service(in_cluster(name), service)
+            self._add_service(to_cluster_name(name), service)
             self._add_environment(name, service)
-            self._add_rest(in_cluster(name), service)
+            self._add_rest(to_cluster_name(name), service)
         for chosen in project.findings.chosen_paths:
             if (found := _READ_BY_LOADER.fullmatch(chosen.key)) and found["service"] not in project.inactive:
                 owner = found["service"] if project.document["services"].has(found["service"]) else ""
-                self._add_choice(chosen, in_cluster(owner), WHOLE)
+                self._add_choice(chosen, to_cluster_name(owner), WHOLE)
         for kind in ("secret", "config"):
             for key, entry in project.document[f"{kind}s"].items():
                 self._add_blob(f"{kind} {entry.get('name') or f'{project.name}_{key}'}", entry)
 
-    def _add(self, name: str, source: str, service: str, part: str, value: str = "") -> None:
+    def _add_use(self, name: str, source: str, service: str, part: str, value: str = "") -> None:
         self.sources[name] = source
         self.all.append(Use(name=name, service=service, part=part, value=value))
 
@@ -69,11 +71,11 @@ class Uses:
         """Add a variable, with its value only if the part's text has that anyway."""
         value = self._request.variables.get(name) or self._defaults.get(name, "")
         if name not in _ALWAYS_THERE:
-            self._add(name, find_source(name, self._request), service, part, value if value in text else "")
+            self._add_use(name, find_source(name, self._request), service, part, value if value in text else "")
 
     def _add_file(self, path: str, service: str, part: str) -> None:
         file, stand_in = os.path.relpath(path, self._request.folder), self._project.stand_ins.get(path)
-        self._add(inputs.name_file(file), inputs.STORED if stand_in and not stand_in.own else path, service, part)
+        self._add_use(inputs.name_file(file), inputs.STORED if stand_in and not stand_in.own else path, service, part)
         if inputs.is_env_name(file):
             self.sources[inputs.name_env_part(part)] = self.sources[inputs.name_file(file)]
 
@@ -85,7 +87,7 @@ class Uses:
             self.all.append(Use(name=name, service=service, part=part, value="", choice=choice))
 
     def _add_local_mount(self, mount: Node, service: str) -> None:
-        """Add a mounted file, or the files of a folder that travel as configs."""
+        """Add a mounted file, or the files of a folder that are sent as configs."""
         source, target = source_of(mount, self._project), mount.get("target")
         if is_file(mount, self._project):
             self._add_file(source, service, f"file {target}")
@@ -107,7 +109,7 @@ class Uses:
         nodes += [document["volumes"][it.get("source", "")] for it in service["volumes"]]
         nodes += [document["secrets"][it.get("source", "")]["name"] for it in service["secrets"]]
         known = {use["name"] for use in self.all if use["service"] == short}
-        for leaf in _list_leaves(service.holding(nodes)):
+        for leaf in _list_leaves(service.replace_value(nodes)):
             for name in (it for it in leaf.variables if it not in known):
                 self._add_variable(name, short, REST)
 
@@ -120,7 +122,7 @@ class Uses:
         files = {leaf.file for leaf in leaves if leaf.value is not None}
         if len(files) == 1 and not names and (path := self._overrides.get(files.pop())):
             name = inputs.name_setting(part, service or "the stack", os.path.relpath(path, self._request.folder))
-            self._add(name, path, service, part)
+            self._add_use(name, path, service, part)
 
     def _add_service(self, short: str, service: Node) -> None:
         for key in (*FIELDS, "image", "ports"):
@@ -138,7 +140,7 @@ class Uses:
 
     def _add_environment(self, service_name: str, service: Node) -> None:
         """Add a service's variables, of which some come from its env files."""
-        short, origins = in_cluster(service_name), self._project.env_origins[service_name]
+        short, origins = to_cluster_name(service_name), self._project.env_origins[service_name]
         paths = {file: os.path.normpath(os.path.join(self._request.folder, file)) for file in origins.files}
         for file, path in paths.items():
             self.sources.setdefault(inputs.name_file(file), path)
@@ -151,7 +153,7 @@ class Uses:
                     self._add_variable(reference, short, part, node.value)
             elif not name.startswith("COMPOSE_"):
                 source = inputs.STORED if entry.is_stored else paths[entry.file]
-                self._add(inputs.name_entry(name, entry.file), source, short, part)
+                self._add_use(inputs.name_entry(name, entry.file), source, short, part)
 
     def _add_blob(self, part: str, entry: Node) -> None:
         """Add a secret or config. Its own source is noted too, because a rollback has no files to look it up in."""

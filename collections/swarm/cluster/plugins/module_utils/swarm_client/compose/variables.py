@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from ..deploy.desired import VALUE_EDGE, Blank
 from .nodes import ComposeError, Findings
-from .yaml_text import DEEPEST, MOST_CHARACTERS, decode
+from .yaml_text import DEEPEST, MOST_CHARACTERS, decode_text
 
 _VARIABLE = re.compile(
     r"\$(?:(?P<escaped>\$)|(?P<named>[_a-zA-Z][_a-zA-Z0-9]*)|"
@@ -40,7 +40,7 @@ class MissingVariable(ValueError):
     """A required variable, as in ${NAME:?message}, has no value."""
 
 
-def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int = 0) -> str:
+def substitute_variables(text: str, variables: Mapping[str, str], unset: Unset, depth: int = 0) -> str:
     """Substitute $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message} and ${NAME:+other}. Raises ValueError."""
     if depth > DEEPEST:
         raise ValueError(f"variables are nested deeper than the limit of {DEEPEST} levels")
@@ -54,15 +54,15 @@ def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int
         if name is None:
             raise ValueError("${ must be followed by a name and }; write $$ for a dollar sign")
         if operator:
-            end = _closing_brace(text, position)
+            end = _find_closing_brace(text, position)
             word, position = text[position:end], end + 1
         value = variables.get(name)
         missing = value is None or (operator.startswith(":") and not value)
         if operator.endswith("?") and missing:
-            reason = substitute(word, variables, unset, depth + 1) or "it is required"
+            reason = substitute_variables(word, variables, unset, depth + 1) or "it is required"
             raise MissingVariable(f"{name} is not set: {reason}")
         if operator.endswith("-" if missing else "+"):
-            value = substitute(word, variables, unset, depth + 1)
+            value = substitute_variables(word, variables, unset, depth + 1)
         elif missing and not operator:
             unset(name)
         result += value or ""
@@ -71,15 +71,15 @@ def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int
     return result + text[position:]
 
 
-def references_in(text: str) -> set[str]:
-    """The names that a text asks for."""
+def find_references(text: str) -> set[str]:
+    """Return the names of the variables that a text refers to."""
     return {match["named"] or match["braced"] for match in _VARIABLE.finditer(text)} - {None}
 
 
-def blanks_in(text: str, variables: Mapping[str, str], place: str) -> list[Blank]:
-    """Where a variable gives nothing to a text that `substitute` has accepted."""
+def find_blanks(text: str, variables: Mapping[str, str], place: str) -> list[Blank]:
+    """Return the places in a text where a variable is empty or unset. The text's variables must be valid."""
 
-    def marked(reference: re.Match[str]) -> str:
+    def mark_reference(reference: re.Match[str]) -> str:
         name = reference[1] or reference[2]
         if not name or not name.isidentifier():
             return reference[0]
@@ -88,8 +88,8 @@ def blanks_in(text: str, variables: Mapping[str, str], place: str) -> list[Blank
         default = "" if reference[3] == "-" and name in variables else reference[4] or ""
         return f"\0{name}={default}\0"
 
-    template = _REFERENCE.sub(marked, text)
-    pieces = substitute(template, variables, lambda _name: None).split("\0") if template != text else []
+    template = _REFERENCE.sub(mark_reference, text)
+    pieces = substitute_variables(template, variables, lambda _name: None).split("\0") if template != text else []
     texts = pieces[::2]
     marks = [(index, *mark.partition("=")[::2]) for index, mark in enumerate(pieces[1::2], 1)]
     defaults = ["", *(f"{VALUE_EDGE}{default}{VALUE_EDGE}" for _index, _name, default in marks)]
@@ -107,8 +107,8 @@ def blanks_in(text: str, variables: Mapping[str, str], place: str) -> list[Blank
     ]
 
 
-def _closing_brace(text: str, start: int) -> int:
-    """The index of the brace that closes the one before `start`. If braces are unbalanced, the next closing brace."""
+def _find_closing_brace(text: str, start: int) -> int:
+    """Return the index of the brace that closes the one before `start`; if unbalanced, of the next closing brace."""
     depth = 1
     for index in range(start, len(text)):
         depth += {"{": 1, "}": -1}.get(text[index], 0)
@@ -117,10 +117,10 @@ def _closing_brace(text: str, start: int) -> int:
     return text.index("}", start)
 
 
-def raw_env_file(data: bytes, file: str, variables: Mapping[str, str]) -> dict[str, str]:
+def parse_raw_env_file(data: bytes, file: str, variables: Mapping[str, str]) -> dict[str, str]:
     """Parse an env file as `docker run` and `docker stack deploy` do: quotes and $ are part of the value."""
     found = {}
-    for line in decode(data, file).split("\n"):
+    for line in decode_text(data, file).split("\n"):
         name, sign, value = re.sub(r"^export\s+", "", line.strip()).partition("=")
         name = name.rstrip()
         if name and not name.startswith("#") and (sign or name in variables):
@@ -136,14 +136,14 @@ def env_file(
     A value may refer to `variables`, to earlier lines and to `below`, in this order."""
     found: dict[str, str] = {}
     known = ChainMap(dict(variables), found, dict(below or {}))
-    for line, name, template in entries_of(data, file):
+    for line, name, template in parse_entries(data, file):
         if template is None:
             found.update({name: variables[name]} if name in variables else {})
             continue
         unset: list[str] = []
         try:
-            value = substitute(template, known, unset.append)
-            findings.blanks += blanks_in(template, known, f"{file}:{line}: {name}")
+            value = substitute_variables(template, known, unset.append)
+            findings.blanks += find_blanks(template, known, f"{file}:{line}: {name}")
         except ValueError as error:
             findings.lacks_variable |= isinstance(error, MissingVariable)
             raise ComposeError(f"{file}:{line}: {name}: {error}") from None
@@ -155,28 +155,28 @@ def env_file(
     return found
 
 
-def entries_of(data: bytes, file: str) -> Iterator[tuple[int, str, str | None]]:
-    """The line and name of each entry of an env file, and its value before `substitute`. None: it has no sign."""
-    text = decode(data, file)
+def parse_entries(data: bytes, file: str) -> Iterator[tuple[int, str, str | None]]:
+    """Yield the line, name and unexpanded value of each entry of an env file. A name alone has the value None."""
+    text = decode_text(data, file)
     position, line, counted = 0, 1, 0
-    while (position := _after_comments(text, position)) < len(text):
+    while (position := _skip_comments(text, position)) < len(text):
         line, counted = line + text.count("\n", counted, position), position
         entry = _ENTRY.match(text, position)
         if entry is None:
             raise ComposeError(f"{file}:{line}: the line is not NAME=VALUE")
         try:
-            template, position = _template(text, entry.end()) if entry["sign"] else (None, entry.end())
+            template, position = _read_template(text, entry.end()) if entry["sign"] else (None, entry.end())
         except ValueError as error:
             raise ComposeError(f"{file}:{line}: {entry['name']}: {error}") from None
         yield line, entry["name"], template
 
 
-def _after_comments(text: str, position: int) -> int:
+def _skip_comments(text: str, position: int) -> int:
     skipped = _SKIPPED.match(text, position)
     return skipped.end() if skipped else position
 
 
-def _template(text: str, start: int) -> tuple[str, int]:
+def _read_template(text: str, start: int) -> tuple[str, int]:
     """Return the value that starts at `start`, and where it ends."""
     quote = text[start : start + 1]
     if quote not in _QUOTED:

@@ -32,7 +32,7 @@ _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _STANDARD = "tag:yaml.org,2002:"
 
 
-def decode(data: bytes, file: str) -> str:
+def decode_text(data: bytes, file: str) -> str:
     """Decode a text file as editors save it: UTF-8 or UTF-16, with or without a byte order mark, any line ends."""
     encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     try:
@@ -45,7 +45,7 @@ def decode(data: bytes, file: str) -> str:
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
-def scalar(text: str) -> Any:
+def parse_scalar(text: str) -> Any:
     """Return the value of an unquoted scalar."""
     if text in _WORDS:
         return _WORDS[text]
@@ -57,21 +57,23 @@ def scalar(text: str) -> Any:
     return text
 
 
-def parse(data: bytes, file: str, repeated: Callable[[Node, str], None]) -> list[Node]:
+def parse_yaml(data: bytes, file: str, repeated: Callable[[Node, str], None]) -> list[Node]:
     """Return the documents of a file. `repeated` gets each key that a mapping has twice. Raises ComposeError."""
-    text = decode(data, file)
+    text = decode_text(data, file)
     events = yaml.parse(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     try:
-        return _Builder(iter(events), file, repeated).documents()
+        return _Builder(iter(events), file, repeated).build_documents()
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         start = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
-        raise ComposeError(f"{file}:{line}: invalid YAML: {error.problem}{start}{_hint(text, line)}") from None
+        raise ComposeError(
+            f"{file}:{line}: invalid YAML: {error.problem}{start}{_explain_whitespace(text, line)}"
+        ) from None
     except yaml.YAMLError as error:
         raise ComposeError(f"{file}: invalid YAML: {' '.join(str(error).split())}") from None
 
 
-def _hint(text: str, line: int) -> str:
+def _explain_whitespace(text: str, line: int) -> str:
     """Name a character near a syntax error that looks like a space."""
     near = text.split("\n")[max(line - 2, 0) : line]
     if any(re.match(r" *\t", one) for one in near):
@@ -87,10 +89,10 @@ class _Builder:
         self._anchors: dict[str, tuple[Node, int, int]] = {}
         self._values = self._characters = 0
 
-    def documents(self) -> list[Node]:
-        return [self._node(event, "", 0) for event in self._events if isinstance(event, yaml.NodeEvent)]
+    def build_documents(self) -> list[Node]:
+        return [self._build_node(event, "", 0) for event in self._events if isinstance(event, yaml.NodeEvent)]
 
-    def _node(self, event: Any, key: str, depth: int) -> Node:
+    def _build_node(self, event: Any, key: str, depth: int) -> Node:
         here = Node(None, self._file, event.start_mark.line + 1, key)
         if depth > DEEPEST:
             raise replace(here, key="").error(f"the nesting is deeper than the limit of {DEEPEST} levels")
@@ -98,23 +100,23 @@ class _Builder:
             if event.anchor not in self._anchors:
                 raise here.error(f"*{event.anchor} needs an anchor &{event.anchor} that ends before it")
             node, values, characters = self._anchors[event.anchor]
-            self._count(here, values, characters)
+            self._count_size(here, values, characters)
             return node
         values, characters = self._values, self._characters
-        self._count(here, 1, len(getattr(event, "value", "")))
-        node = self._content(event, here, depth)
+        self._count_size(here, 1, len(getattr(event, "value", "")))
+        node = self._build_content(event, here, depth)
         if event.anchor:
             self._anchors[event.anchor] = node, self._values - values, self._characters - characters
         return node
 
-    def _count(self, here: Node, values: int, characters: int) -> None:
+    def _count_size(self, here: Node, values: int, characters: int) -> None:
         self._values += values
         self._characters += characters
         if self._values > MOST_VALUES or self._characters > MOST_CHARACTERS:
             limits = f"{MOST_VALUES:,} values or {MOST_CHARACTERS >> 20} MiB"
             raise here.error(f"with its aliases expanded, the file exceeds the limit of {limits}")
 
-    def _content(self, event: Any, here: Node, depth: int) -> Node:
+    def _build_content(self, event: Any, here: Node, depth: int) -> Node:
         tag = event.tag or ""
         if tag in (RESET, OVERRIDE):
             here = replace(here, tag=tag)
@@ -122,24 +124,26 @@ class _Builder:
             raise here.error(f"unknown tag {tag}; put the value in quotes, or use {RESET} or {OVERRIDE}")
         if isinstance(event, yaml.ScalarEvent):
             typed = (not event.style and tag not in ("!", f"{_STANDARD}str")) or tag.endswith((":int", ":bool"))
-            return replace(here, value=scalar(event.value) if typed else event.value, text=event.value)
+            return replace(here, value=parse_scalar(event.value) if typed else event.value, text=event.value)
         if isinstance(event, yaml.SequenceStartEvent):
-            return here.holding([self._node(item, here.key, depth + 1) for item in self._until_end()])
-        return here.holding(self._mapping(here, depth))
+            return here.replace_value(
+                [self._build_node(item, here.key, depth + 1) for item in self._read_collection_events()]
+            )
+        return here.replace_value(self._build_mapping(here, depth))
 
-    def _until_end(self) -> Iterator[Any]:
+    def _read_collection_events(self) -> Iterator[Any]:
         return itertools.takewhile(lambda event: not isinstance(event, yaml.CollectionEndEvent), self._events)
 
-    def _mapping(self, here: Node, depth: int) -> dict[str, Node]:
+    def _build_mapping(self, here: Node, depth: int) -> dict[str, Node]:
         own: dict[str, Node] = {}
         merged: dict[str, Node] = {}
-        for event in self._until_end():
-            name = self._node(event, here.key, depth + 1)
+        for event in self._read_collection_events():
+            name = self._build_node(event, here.key, depth + 1)
             if isinstance(name.value, (dict, list)):
                 raise name.error("a key must be a name; put a value that starts with {{ in quotes")
-            value = replace(self._node(next(self._events), here.below(name.text), depth + 1), line=name.line)
+            value = replace(self._build_node(next(self._events), here.join_key(name.text), depth + 1), line=name.line)
             if name.text == "<<":
-                merged.update(_merged(value))
+                merged.update(_resolve_merge_key(value))
                 continue
             if name.text in own:
                 self._repeated(value, f"the key is repeated, so its value in line {own[name.text].line} would be lost")
@@ -147,7 +151,7 @@ class _Builder:
         return {**merged, **own}
 
 
-def _merged(value: Node) -> dict[str, Node]:
+def _resolve_merge_key(value: Node) -> dict[str, Node]:
     """Return the entries that `<<` adds. Of several mappings, the first one wins."""
     entries: dict[str, Node] = {}
     for source in reversed(value.value if isinstance(value.value, list) else [value]):

@@ -14,7 +14,7 @@ Path = tuple[str, str]
 """The source and the destination of a probe that arrived."""
 
 
-def _finding(found: str, wanted: str, fix: str) -> Finding:
+def _make_finding(found: str, wanted: str, fix: str) -> Finding:
     return {"check": "address", "found": found, "wanted": wanted, "fix": fix}
 
 
@@ -37,14 +37,16 @@ def choose_address(
     if not addresses:
         wanted = "an IPv4 address, because the hosts of a cluster do not talk over IPv6"
         fix = "order an IPv4 address for this host, or put all hosts into a private IPv4 network"
-        return "", _finding("no address for IPv4", wanted, fix)
+        return "", _make_finding("no address for IPv4", wanted, fix)
     listed = ", ".join(f"{address} on {name}" for name, address in addresses.items())
     if explicit:
         if explicit in addresses.values() or explicit in addresses:
             return addresses.get(explicit, explicit), None
-        found = f"{setting} is {explicit}; this host has {listed}{_why_not_own(explicit, addresses.values())}"
+        found = (
+            f"{setting} is {explicit}; this host has {listed}{_explain_foreign_address(explicit, addresses.values())}"
+        )
         wanted = "an address or interface of this host"
-        return "", _finding(found, wanted, f"set {setting} in the inventory to one of those")
+        return "", _make_finding(found, wanted, f"set {setting} in the inventory to one of those")
     own = sorted(set(addresses.values()), key=lambda text: int(ipaddress.ip_address(text)))
     if hint in own:
         private = [address for address in own if not is_public(address) and address not in unwired]
@@ -52,10 +54,10 @@ def choose_address(
     if len(own) == 1 or alone:
         return (default_route if default_route in own else own[0]), None
     fix = "set swarm_cluster_address for this host in the inventory, to an address or an interface"
-    return "", _finding(listed, "one address at which other hosts reach this one", fix)
+    return "", _make_finding(listed, "one address at which other hosts reach this one", fix)
 
 
-def _why_not_own(address: str, own: Collection[str]) -> str:
+def _explain_foreign_address(address: str, own: Collection[str]) -> str:
     if ":" in address and is_address(address):
         return ". A cluster needs IPv4"
     if is_behind_nat(address, own):
@@ -64,7 +66,7 @@ def _why_not_own(address: str, own: Collection[str]) -> str:
 
 
 def is_address(text: str) -> bool:
-    """Whether the text is an IP address, and not a name."""
+    """Return whether the text is an IP address, and not a name."""
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -73,12 +75,12 @@ def is_address(text: str) -> bool:
 
 
 def is_public(address: str) -> bool:
-    """Whether the address is globally routable. A text that is no address is not."""
+    """Return whether the address is globally routable. A text that is no address is not."""
     return is_address(address) and ipaddress.ip_address(address).is_global
 
 
 def is_behind_nat(outside: str, own: Collection[str]) -> bool:
-    """Whether a host is reached at a public IPv4 address, but has only private ones."""
+    """Return whether a host is reached at a public IPv4 address, but has only private ones."""
     return is_address(outside) and ":" not in outside and is_public(outside) and not any(map(is_public, own))
 
 
@@ -96,12 +98,12 @@ def choose_by_paths(
     """
     left = {name: list(addresses) for name, addresses in candidates.items()}
 
-    def partners(name: str, address: str) -> int:
+    def count_partners(name: str, address: str) -> int:
         others = (addresses for other, addresses in left.items() if other != name)
         return sum(any((address, it) in arrived and (it, address) in arrived for it in theirs) for theirs in others)
 
     for name, addresses in left.items():
-        counts = {address: partners(name, address) for address in addresses}
+        counts = {address: count_partners(name, address) for address in addresses}
         best = max(counts, key=counts.__getitem__)
         left[name] = [best if counts[best] else fallbacks.get(name, best)]
     return {name: address for name, [address] in left.items()}

@@ -16,7 +16,7 @@ HELP = (
     'its id, or a time such as yesterday, "2 hours ago" or "2026-03-02 14:00" (default: the last one made or restored)'
 )
 NEWEST = ("", "latest", "newest")
-OTHER_IDS = "; a backup has another id in the off-site copy, so look for its time"
+OTHER_IDS = "; a backup has a different id in the off-site copy, so select the backup by its time"
 TOGETHER_LEVEL = 6  # the feature level of `volume restore --together`
 SHORTEST_ID = 4  # characters
 
@@ -71,7 +71,7 @@ def read_time(term: str, now: float) -> datetime | None:
             return _read_moment(moment, now)
     except (ValueError, OverflowError, OSError) as error:
         raise ValueError(f"{term[:80]!r} cannot be the time of a backup: {error}") from None
-    raise ValueError(f"{term[:80]!r} names no backup; write {HELP.partition(' (')[0]}")
+    raise ValueError(f"{term[:80]!r} does not identify a backup; give {HELP.partition(' (')[0]}")
 
 
 def includes_present(term: str, now: float) -> bool:
@@ -102,7 +102,7 @@ def select_until(backups: Sequence[B], until: datetime) -> list[B]:
     """Return the backups up to a time, in their order. Raises ValueError if there is none."""
     selected = [backup for backup in backups if parse_stamp(backup.time) <= until.timestamp()]
     if not selected:
-        oldest = f"; the oldest listed one is of {moment_text(min(it.time for it in backups))}" if backups else ""
+        oldest = f"; the oldest listed backup is from {moment_text(min(it.time for it in backups))}" if backups else ""
         raise ValueError(f"there is no backup up to {time_text(until)}{oldest}")
     return selected
 
@@ -111,7 +111,9 @@ def select_by_id(backups: Sequence[B], prefix: str) -> B:
     """Return the one backup whose id begins with `prefix`. Raises ValueError."""
     selected = [backup for backup in backups if backup.id.startswith(prefix)]
     if len(prefix) < SHORTEST_ID or len({backup.id for backup in selected}) > 1:
-        raise ValueError(f'{prefix} is too short for the id of a backup, and an age ends in "ago"')
+        raise ValueError(
+            f'{prefix} is too short for the id of a backup; give more characters, or a time such as "2 hours ago"'
+        )
     if not selected:
         raise ValueError(f"there is no backup {prefix[:80]}")
     return selected[0]

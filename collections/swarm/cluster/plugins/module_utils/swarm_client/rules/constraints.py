@@ -53,20 +53,20 @@ class Constraint:
 
 
 def parse(expressions: Iterable[str]) -> tuple[Constraint, ...]:
-    """The constraints of a placement. Raises ConstraintError at the first that is malformed."""
-    return tuple(_parse_one(expression) for expression in expressions)
+    """Parse the constraints of a placement. Raises ConstraintError at the first that is malformed."""
+    return tuple(_parse_constraint(expression) for expression in expressions)
 
 
 @functools.lru_cache(maxsize=4096)
 def parsed(expressions: tuple[str, ...]) -> tuple[Constraint, ...] | None:
-    """Like `parse`, but cached. Returns None if a constraint is malformed; no node satisfies such a list."""
+    """Parse constraints, with a cache. Returns None if a constraint is malformed; no node satisfies such a list."""
     try:
         return parse(expressions)
     except ConstraintError:
         return None
 
 
-def _parse_one(expression: str) -> Constraint:
+def _parse_constraint(expression: str) -> Constraint:
     for operator in ("==", "!="):
         key, found, value = expression.partition(operator)
         if not found:

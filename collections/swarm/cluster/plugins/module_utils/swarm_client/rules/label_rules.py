@@ -40,7 +40,7 @@ class Place(enum.Enum):
 
 
 def has_zone(schedule: str) -> bool:
-    """Whether a cron expression names its time zone."""
+    """Return whether a cron expression names its time zone."""
     return schedule.lstrip().startswith(("CRON_TZ=", "TZ="))
 
 
@@ -55,7 +55,7 @@ class Label(NamedTuple):
     level_with_zone: int = 0  # of a schedule: the level that a time zone needs
 
     def level_for(self, value: str) -> int:
-        """The feature level that the label needs with this value. A repository may end with a slash."""
+        """Return the feature level that the label needs with this value. A repository may end with a slash."""
         if self.level_with_zone and has_zone(value):
             return self.level_with_zone
         return dict(self.levels_by_value).get(value.strip().rstrip("/"), self.level)
@@ -74,8 +74,8 @@ class _Spelling(NamedTuple):
     used: frozenset[str]
 
     @classmethod
-    def of(cls, name: str) -> _Spelling:
-        letters = _letters(name)
+    def from_name(cls, name: str) -> _Spelling:
+        letters = _extract_letters(name)
         return cls(name, letters, frozenset(letters))
 
 
@@ -103,103 +103,108 @@ class LabelTable:
         self._by_name: dict[str, list[Label]] = {}
         for row in self.rows:
             self._by_name.setdefault(row.name, []).append(row)
-        self._patterns = {name: _pattern(name) for name in self._by_name if ANY_NAME in name}
+        self._patterns = {name: _compile_pattern(name) for name in self._by_name if ANY_NAME in name}
         for_users = [row for row in self.rows if not row.is_internal]
         self._names = {place: [row.name for row in for_users if row.place is place] for place in Place}
         self._long_names = [row.name for row in for_users if row.name.count(".") > 1]
-        self._spellings = {row.name: _Spelling.of(row.name) for row in for_users}
+        self._spellings = {row.name: _Spelling.from_name(row.name) for row in for_users}
 
     def find(self, name: str, place: Place) -> Label | None:
-        """The row of a label that belongs in this place."""
-        return next((row for row in self._rows_of(name) if row.place is place), None)
+        """Return the row of a label that belongs in this place."""
+        return next((row for row in self._find_rows(name) if row.place is place), None)
 
     def judge(self, name: str, place: Place) -> Verdict | None:
-        """Why the label would have no effect in this place; None if it works, or is another program's."""
+        """Return why the label would have no effect in this place; None if it works, or is another program's."""
         shown = name[:_MOST_SHOWN] if name.isprintable() and " " not in name else repr(name[:_MOST_SHOWN])
-        if rows := self._rows_of(name):
+        if rows := self._find_rows(name):
             if any(row.place is place for row in rows):
                 return None
-            return Verdict(f"label {shown} has no effect on {place.value}; {_remedy(rows)}")
-        if meant := self._near_miss(name, place):
-            return Verdict(f"label {shown} is not known; {self._ask(meant, place)}")
+            return Verdict(f"label {shown} has no effect on {place.value}; {_choose_remedy(rows)}")
+        if meant := self._find_near_miss(name, place):
+            return Verdict(f"label {shown} is not known; {self._suggest_label(meant, place)}")
         if not name.lower().startswith(PREFIX):
             return None
-        if group := _reserved_group(name, place):
-            return Verdict(f"label {shown} is not known; {self._choices(name, group, place)}")
-        alike = self._with_same_ending(name, place)
-        if alike and _names_a_guard(name):
-            return Verdict(f"label {shown} is not known; {self._ask(alike, place)}")
-        advice = self._ask(alike, place) if alike else "that is fine if another tool reads it"
+        if group := _find_reserved_group(name, place):
+            return Verdict(f"label {shown} is not known; {self._suggest_choices(name, group, place)}")
+        alike = self._find_same_ending(name, place)
+        if alike and _is_guard_name(name):
+            return Verdict(f"label {shown} is not known; {self._suggest_label(alike, place)}")
+        advice = self._suggest_label(alike, place) if alike else "that is fine if another tool reads it"
         return Verdict(f"label {shown} is not known and has no effect; {advice}", is_refusal=False)
 
-    def _rows_of(self, name: str) -> list[Label]:
+    def _find_rows(self, name: str) -> list[Label]:
         if not name.startswith(PREFIX):
             return []
         matching = (known for known, pattern in self._patterns.items() if pattern.fullmatch(name))
         return self._by_name.get(name) or self._by_name.get(next(matching, ""), [])
 
-    def _names_for(self, place: Place) -> list[str]:
-        return self._names[_meant_place(place)]
+    def _list_names(self, place: Place) -> list[str]:
+        return self._names[_resolve_place(place)]
 
-    def _near_miss(self, name: str, place: Place) -> str:
-        """The label that differs from the name only in capitals, punctuation and a slip or two; "" if none does."""
-        letters = _letters(name)
-        if not any(_within(1, letters[:length], "swarm") for length in (4, 5, 6)):
+    def _find_near_miss(self, name: str, place: Place) -> str:
+        """Return the label that differs from the name only in case, punctuation and up to two typos; or ""."""
+        letters = _extract_letters(name)
+        if not any(_is_within_distance(1, letters[:length], "swarm") for length in (4, 5, 6)):
             return ""
-        # A spec may have thousands of labels. One slip changes at most two of the letters that a name uses.
+        # A spec may have thousands of labels. One typo changes at most two of the letters that a name uses.
         used = frozenset(letters)
-        plausible = [it for it in self._candidates(name, place) if len(used ^ it.used) <= 4]
-        plausible = [it for it in plausible if _may_mean(letters, it.name)]
+        plausible = [it for it in self._list_candidates(name, place) if len(used ^ it.used) <= 4]
+        plausible = [it for it in plausible if _can_be_typo(letters, it.name)]
         for slips in (0, 1, 2):
             for known in plausible:
-                if (slips < 2 or _in_same_group(name, known.name)) and _within(slips, letters, known.letters):
+                if (slips < 2 or _is_in_same_group(name, known.name)) and _is_within_distance(
+                    slips, letters, known.letters
+                ):
                     return known.name
         return ""
 
-    def _candidates(self, name: str, place: Place) -> list[_Spelling]:
-        """A name of two parts is too short to tell a slip from another tool's word, except in its own place."""
+    def _list_candidates(self, name: str, place: Place) -> list[_Spelling]:
+        """Return the labels of which the name may be a misspelling.
+
+        A label of two parts counts only in its own place: it is too short to distinguish a typo from another tool's
+        label."""
         parts = name.split(".")
-        own = [known for known in self._names_for(place) if len(parts) > 1 or known.count(".") > 1]
+        own = [known for known in self._list_names(place) if len(parts) > 1 or known.count(".") > 1]
         names = dict.fromkeys([*own, *self._long_names] if name.lower().startswith(PREFIX) else own)
         return [
-            _Spelling.of(_filled(known, parts)) if _has_words_of(known, parts) else self._spellings[known]
+            _Spelling.from_name(_fill_name(known, parts)) if _has_words_of(known, parts) else self._spellings[known]
             for known in names
         ]
 
-    def _with_same_ending(self, name: str, place: Place) -> str:
+    def _find_same_ending(self, name: str, place: Place) -> str:
         ending = "." + name.lower().rpartition(".")[2]
-        return next((known for known in self._names_for(place) if known.endswith(ending)), "")
+        return next((known for known in self._list_names(place) if known.endswith(ending)), "")
 
-    def _choices(self, name: str, group: str, place: Place) -> str:
+    def _suggest_choices(self, name: str, group: str, place: Place) -> str:
         import difflib  # slow to load, and only errors need it
 
         start = f"{PREFIX}{group}."
-        options = [known.removeprefix(start) for known in self._names_for(place) if known.startswith(start)]
+        options = [known.removeprefix(start) for known in self._list_names(place) if known.startswith(start)]
         written = name.lower().split(".", 2)[2][:_MOST_SHOWN]
         if close := difflib.get_close_matches(written, options, 1, 0.7):
-            return self._ask(start + close[0], place)
+            return self._suggest_label(start + close[0], place)
         return f"use one of {', '.join(start + option for option in options if ANY_NAME not in option)}"
 
-    def _ask(self, meant: str, place: Place) -> str:
-        rows = self._rows_of(meant)
-        is_here = not rows or any(row.place in (place, _meant_place(place)) for row in rows)
+    def _suggest_label(self, meant: str, place: Place) -> str:
+        rows = self._find_rows(meant)
+        is_here = not rows or any(row.place in (place, _resolve_place(place)) for row in rows)
         where = "" if is_here else f", which belongs on {rows[0].place.value}"
         shown = "".join(filter(str.isprintable, meant[:_MOST_SHOWN]))
         return f"did you mean {shown}{where}?"
 
 
-def _meant_place(place: Place) -> Place:
-    """Users who label a service's containers mean the service."""
+def _resolve_place(place: Place) -> Place:
+    """Return the place that the user means. Users who label a service's containers mean the service."""
     return Place.SERVICE if place is Place.TASK else place
 
 
-def _remedy(rows: list[Label]) -> str:
+def _choose_remedy(rows: list[Label]) -> str:
     places = [row.place for row in rows if not row.is_internal]
-    return next((text for place, text in _MOVE_TO.items() if place in places), "only the programs set it, so remove it")
+    return next((text for place, text in _MOVE_TO.items() if place in places), "it is an internal label, so remove it")
 
 
-def _pattern(name: str) -> re.Pattern[str]:
-    """A word at the end is a header's name, which may have dots."""
+def _compile_pattern(name: str) -> re.Pattern[str]:
+    """Compile a name of the table into a pattern. A NAME at the end is a header's name, which may have dots."""
     pattern = re.escape(name).replace(ANY_NAME + r"\.", r"[^.]+\.").replace(ANY_NAME, ".+")
     return re.compile(pattern, re.DOTALL)
 
@@ -208,41 +213,43 @@ def _has_words_of(known: str, parts: list[str]) -> bool:
     return ANY_NAME in known and known.count(".") + 1 == len(parts)
 
 
-def _filled(known: str, parts: list[str]) -> str:
-    """A name of the table with the user's own words."""
+def _fill_name(known: str, parts: list[str]) -> str:
+    """Return a name of the table with the user's own word in place of each NAME."""
     return ".".join(own if part == ANY_NAME else part for part, own in zip(known.split("."), parts, strict=True))
 
 
-def _reserved_group(name: str, place: Place) -> str:
-    """The reserved group of a name below `swarm.`, with or without an s at its end; "" for any other."""
+def _find_reserved_group(name: str, place: Place) -> str:
+    """Return the reserved group of a name below `swarm.`, with or without an s at its end; "" for any other."""
     parts = name.lower().split(".", 2)
     written = parts[1].removesuffix("s") if len(parts) == 3 else ""
     return next((group for group in _RESERVED.get(place, ()) if group.removesuffix("s") == written), "")
 
 
-def _names_a_guard(name: str) -> bool:
-    """With only a warning, such a label would leave a site open."""
+def _is_guard_name(name: str) -> bool:
+    """Return whether the name looks like an access restriction. If it got only a warning, a site would stay open."""
     return name.lower() == f"{PREFIX}allow" or name.lower().endswith((".basic_auth", ".forward_auth"))
 
 
-def _in_same_group(name: str, known: str) -> bool:
-    """Two slips in the group make another word, as in swarm.tcp.port."""
+def _is_in_same_group(name: str, known: str) -> bool:
+    """Return whether the groups differ by at most one typo. Two typos make another word, as in swarm.tcp.port."""
     parts, known_parts = name.lower().split("."), known.split(".")
-    return len(parts) > 2 and len(known_parts) > 2 and _within(1, parts[1], known_parts[1])
+    return len(parts) > 2 and len(known_parts) > 2 and _is_within_distance(1, parts[1], known_parts[1])
 
 
-def _may_mean(letters: str, known: str) -> bool:
-    """A slip in a very short word makes another word: swarm.task.id is not swarm.task.pid."""
+def _can_be_typo(letters: str, known: str) -> bool:
+    """Return whether the letters can be a misspelling of a known label.
+
+    A typo in a very short word makes another word: swarm.task.id is not swarm.task.pid."""
     last = known.rpartition(".")[2].lower()
     return len(last) > 3 or letters.endswith(last)
 
 
-def _letters(name: str) -> str:
+def _extract_letters(name: str) -> str:
     return re.sub(r"[\W_]+", "", name.lower())
 
 
-def _within(slips: int, one: str, other: str) -> bool:
-    """Whether the texts differ by at most so many wrong, missing, added or swapped letters."""
+def _is_within_distance(slips: int, one: str, other: str) -> bool:
+    """Return whether the texts differ by at most so many wrong, missing, added or swapped letters."""
     if one == other or slips == 0 or abs(len(one) - len(other)) > slips:
         return one == other
     differing = (at for at, pair in enumerate(zip(one, other, strict=False)) if pair[0] != pair[1])
@@ -251,4 +258,4 @@ def _within(slips: int, one: str, other: str) -> bool:
     rests = [(one[1:], other[1:]), (one[1:], other), (one, other[1:])]
     if one[:2] == other[:2][::-1]:
         rests.append((one[2:], other[2:]))
-    return any(_within(slips - 1, *rest) for rest in rests)
+    return any(_is_within_distance(slips - 1, *rest) for rest in rests)

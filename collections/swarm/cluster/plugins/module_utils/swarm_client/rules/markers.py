@@ -1,4 +1,4 @@
-"""The names of files that are no data."""
+"""The names of marker files, which do not count as data."""
 
 from __future__ import annotations
 

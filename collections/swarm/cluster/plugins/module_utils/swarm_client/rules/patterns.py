@@ -18,5 +18,5 @@ def compile_pattern(text: str) -> re.Pattern[str]:
             warnings.simplefilter("ignore")
             return re.compile(text)
     except (re.error, OverflowError, RecursionError) as error:
-        advice = "put a backslash before a character that stands for itself"
-        raise ValueError(f"the pattern is no regular expression: {error}; {advice}") from None
+        advice = "escape a special character with a backslash to match it literally"
+        raise ValueError(f"the pattern is not a valid regular expression: {error}; {advice}") from None

@@ -52,7 +52,7 @@ class Action(enum.Enum):
 
 @dataclass(frozen=True)
 class Remedy:
-    """`str(remedy)` words it for the present front end, so a constant must not hold that text."""
+    """An action with its arguments. `str(remedy)` depends on the front end, so do not store it in a constant."""
 
     action: Action
     arguments: tuple[str, ...] = ()
@@ -71,7 +71,7 @@ def verb(words: str) -> Remedy:
 
 @contextlib.contextmanager
 def advise_commands() -> Iterator[None]:
-    """Word this thread's remedies for a user of `swarm`."""
+    """Format this thread's remedies for a user of `swarm`."""
     token = _in_command.set(True)
     try:
         yield

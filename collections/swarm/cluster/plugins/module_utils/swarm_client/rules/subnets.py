@@ -29,7 +29,7 @@ Span = tuple[int, int]
 
 @functools.lru_cache(1 << 14)
 def span(subnet: str) -> tuple[int, int]:
-    """The first and the last address of a subnet or an address, as numbers. Raises ValueError."""
+    """Return the first and the last address of a subnet or an address, as numbers. Raises ValueError."""
     network = ipaddress.ip_network(subnet, strict=False)
     offset = _IPV6 if network.version == 6 else 0
     return int(network.network_address) + offset, int(network.broadcast_address) + offset
@@ -41,15 +41,17 @@ def find_free(
     """Return the first subnet with the prefix length `size` that overlaps nothing `held`, or None. It also avoids the
     `routes`. If those leave no room, it disregards as few as it must, from the start of the list."""
 
-    def search_without(count: int) -> str | None:
-        return _search(pools, size, sorted([*held, *routes[count:]]))
+    def search_without_routes(count: int) -> str | None:
+        return _search_pools(pools, size, sorted([*held, *routes[count:]]))
 
-    if found := search_without(0):
+    if found := search_without_routes(0):
         return found
-    return search_without(bisect.bisect_left(range(len(routes)), True, key=lambda count: bool(search_without(count))))
+    return search_without_routes(
+        bisect.bisect_left(range(len(routes)), True, key=lambda count: bool(search_without_routes(count)))
+    )
 
 
-def _search(pools: Sequence[ipaddress.IPv4Network], size: int, taken: Sequence[Span]) -> str | None:
+def _search_pools(pools: Sequence[ipaddress.IPv4Network], size: int, taken: Sequence[Span]) -> str | None:
     for pool in pools:
         prefix = max(size, pool.prefixlen)
         width = 1 << (32 - prefix)

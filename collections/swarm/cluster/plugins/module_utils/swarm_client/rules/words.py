@@ -7,18 +7,19 @@ from datetime import datetime
 
 
 def counted(number: float, one: str, many: str = "") -> str:
-    """The number with its noun: "1 slot", "2 slots". Give `many` if it is not `one` with an s: "task is", "tasks
-    are"."""
+    """Return the number with its noun: "1 slot", "2 slots".
+
+    Give `many` if it is not `one` with an s: "task is", "tasks are"."""
     return f"{round(number, 6) if number % 1 else int(number)} {one if number == 1 else many or one + 's'}"
 
 
 def one_line(text: str, most: int) -> str:
-    """Another program's text, made fit for a terminal or a log: printable, on one line, at most `most` characters."""
+    """Return another program's text for a terminal or a log: printable, on one line, at most `most` characters."""
     return "".join(filter(str.isprintable, " ".join(text.split())))[:most]
 
 
 def size_text(size: int, *, binary: bool = False) -> str:
-    """A size for display. As in the docker CLI, disks have decimal units and memory has `binary` ones."""
+    """Format a size for display. As in the docker CLI, disks have decimal units and memory has `binary` ones."""
     if size < 0:
         return "size unknown"
     units = ["B", "KiB", "MiB", "GiB", "TiB"] if binary else ["B", "kB", "MB", "GB", "TB"]
@@ -29,7 +30,7 @@ def size_text(size: int, *, binary: bool = False) -> str:
 
 
 def age_text(seconds: float) -> str:
-    """A length of time in its largest useful unit: "90 minutes", "7 hours"."""
+    """Format a length of time in its largest useful unit: "90 minutes", "7 hours"."""
     for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
         if seconds >= 2 * length:
             return counted(seconds // length, unit)
@@ -37,13 +38,13 @@ def age_text(seconds: float) -> str:
 
 
 def listed(names: Sequence[str], most: int = 3) -> str:
-    """Names in a sentence: "a and b", "a, b, c and 2 more"."""
+    """Join names in a sentence: "a and b", "a, b, c and 2 more"."""
     parts = [*names[:most], f"{len(names) - most} more"] if len(names) > most else names
     return " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
 
 
 def headed(name: str, text: str) -> str:
-    """`NAME: TEXT`, or only the text if it begins with the name."""
+    """Return `NAME: TEXT`, or only the text if it begins with the name."""
     return text if not name or text.startswith(f"{name} ") else f"{name}: {text}"
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from ..nodes import Node
 from .proxy import Proxy
-from .site import EVERY_NAME, Obstacle, Route, Site, words_of
+from .site import EVERY_NAME, Obstacle, Route, Site, split_words
 
 _INTERNAL = "127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16"
 _LABELS = "com.github.nginx-proxy."
@@ -19,51 +19,54 @@ _HARMLESS_FILE = re.compile(
 _FILE_OF_A_NAME = re.compile(r"/etc/nginx/(?:htpasswd|vhost\.d|certs)/([^_/]+?)(?:_.*|\.ca\.crt)?")
 
 
-def proxy_of(services: Node) -> Proxy:
+def find_proxy(services: Node) -> Proxy:
     proxy = Proxy(services, "nginx-proxy")
-    proxy.doubts += proxy.other_variables(_HARMLESS_VARIABLES)
+    proxy.doubts += proxy.describe_other_variables(_HARMLESS_VARIABLES)
     proxy.doubts += ["the proxy's command"] if proxy.service["command"] else []
     return proxy
 
 
-def read(service: Node, site: Site, services: Node, proxy: Proxy) -> None:
+def read_site(service: Node, site: Site, services: Node, proxy: Proxy) -> None:
     """Add the service's virtual host to its site."""
-    variables, hosts = _variables(service), _hosts(service)
+    variables, hosts = _read_variables(service), _list_hosts(service)
     if variables.get("VIRTUAL_HOST_MULTIPORTS"):
         hosts.append(EVERY_NAME)
     if not hosts:
         return
     site.lends_guards = True  # the containers of one name share its settings
-    other_names = {host for _name, other in services.items() for host in _hosts(other)} - set(hosts)
-    site.obstacles += [*proxy.doubts_about(service), *_files(proxy, {it for it in other_names if "*" not in it})]
+    other_names = {host for _name, other in services.items() for host in _list_hosts(other)} - set(hosts)
+    site.obstacles += [
+        *proxy.list_doubts(service),
+        *_find_guard_files(proxy, {it for it in other_names if "*" not in it}),
+    ]
     try:
         if odd := [f"the variable {name}" for name in _UNKNOWN_VARIABLES if variables.get(name)]:
             raise Obstacle(odd[0])
         if odd := [f"the label {name}" for name in service.get("labels", {}) if name.startswith(_LABELS)]:
             raise Obstacle(odd[0])
-        site.add(_route(hosts, variables))
+        site.add_route(_make_route(hosts, variables))
     except Obstacle as obstacle:
         site.obstacles.append(str(obstacle))
         site.unclear.update(hosts)
 
 
-def _variables(service: Node) -> dict[str, str]:
+def _read_variables(service: Node) -> dict[str, str]:
     return {name: str(value or "").strip() for name, value in service.get("environment", {}).items()}
 
 
-def _hosts(service: Node) -> list[str]:
-    return words_of(_variables(service).get("VIRTUAL_HOST", "").lower())
+def _list_hosts(service: Node) -> list[str]:
+    return split_words(_read_variables(service).get("VIRTUAL_HOST", "").lower())
 
 
-def _files(proxy: Proxy, other_names: set[str]) -> Iterator[str]:
-    """The mounted files that may guard a site. Those such as NAME_location and NAME.ca.crt concern only their name."""
-    for path in proxy.files():
+def _find_guard_files(proxy: Proxy, other_names: set[str]) -> Iterator[str]:
+    """Yield the mounted files that may guard a site. NAME_location, NAME.ca.crt and the like apply only to NAME."""
+    for path in proxy.list_files():
         named = _FILE_OF_A_NAME.fullmatch(path)
         if not _HARMLESS_FILE.fullmatch(path) and not (named and named[1] in other_names):
             yield f"the proxy's {path}"
 
 
-def _route(hosts: list[str], variables: dict[str, str]) -> Route:
+def _make_route(hosts: list[str], variables: dict[str, str]) -> Route:
     path = variables.get("VIRTUAL_PATH", "").removesuffix("/")
     destination, protocol = variables.get("VIRTUAL_DEST", ""), variables.get("VIRTUAL_PROTO", "")
     if destination not in ("", "/"):

@@ -19,18 +19,25 @@ _HARMLESS_VARIABLE = re.compile(r"TZ|DOCKER_HOST")
 
 
 class Proxy:
-    """The one service that has this image. `doubts` name what may guard all its sites; its reader adds more."""
+    """The one service that has this image.
+
+    `doubts` are the untranslated settings that may restrict access to all its sites. Each proxy's reader adds more.
+    """
 
     def __init__(self, services: Node, image: str) -> None:
         named = re.compile(rf"(.*/)?{image}([:@][^/]*)?")
         found = [service for _name, service in services.items() if named.fullmatch(service.get("image", ""))]
         self.exists = len(found) == 1
-        self.service = found[0] if self.exists else services.holding({})
-        self.doubts = list(self._doubts()) if self.exists else [f"a project without one service with the image {image}"]
+        self.service = found[0] if self.exists else services.replace_value({})
+        self.doubts = (
+            list(self._find_doubts())
+            if self.exists
+            else [f"a project without exactly one service with the image {image}"]
+        )
 
     @property
     def public_ports(self) -> set[str]:
-        """The ports in its container that all clients reach as 80 or 443."""
+        """Return the ports in its container that all clients reach as 80 or 443."""
         if self._is_on_host:
             return set(WEB_PORTS)
         return {str(port.get("target")) for port in self.service["ports"] if _is_public(port)}
@@ -39,7 +46,7 @@ class Proxy:
     def _is_on_host(self) -> bool:
         return bool(self.service.get("network_mode") == "host")
 
-    def _doubts(self) -> Iterator[str]:
+    def _find_doubts(self) -> Iterator[str]:
         yield from (f"the proxy's {key}" for key in ("build", "entrypoint", "volumes_from") if self.service[key])
         for port in self.service["ports"]:
             target, published, address = str(port.get("target")), port.get("published"), port.get("host_ip", "")
@@ -49,20 +56,20 @@ class Proxy:
         if not self.public_ports:
             yield "a proxy that publishes neither 80 nor 443 to all clients"
 
-    def doubts_about(self, site: Node) -> list[str]:
-        """The doubts for one of its sites."""
-        is_apart = self.exists and not self._is_on_host and not _networks(site) & _networks(self.service)
+    def list_doubts(self, site: Node) -> list[str]:
+        """Return the untranslated settings that may restrict access to one site."""
+        is_apart = self.exists and not self._is_on_host and not _list_networks(site) & _list_networks(self.service)
         return [*self.doubts, *(["a proxy that shares no network with the service"] if is_apart else [])]
 
-    def other_variables(self, harmless: str) -> Iterator[str]:
+    def describe_other_variables(self, harmless: str) -> Iterator[str]:
         """Name the variables that this pattern does not match."""
         for name in self.service.get("environment", {}):
             if not re.fullmatch(harmless, name) and not _HARMLESS_VARIABLE.fullmatch(name):
                 yield f"the proxy's variable {name}"
 
-    def files(self) -> Iterator[str]:
-        """The mounted paths, with the entries of each folder that is on this machine."""
-        for target, source in self._mounts().items():
+    def list_files(self) -> Iterator[str]:
+        """Yield the mounted paths, with the entries of each folder that is on this machine."""
+        for target, source in self._map_mounts().items():
             if _HARMLESS_MOUNT.fullmatch(target) or (source and source.name == "docker.sock"):
                 continue
             try:
@@ -71,9 +78,9 @@ class Proxy:
                 names = None
             yield from [target] if names is None else (f"{target}/{name}" for name in names)
 
-    def read(self, path: str) -> bytes | None:
-        """The file at a path in its container; None if no mount brings one. Raises Obstacle if that is unknown."""
-        mounts, inner = self._mounts(), PurePosixPath(path)
+    def read_file(self, path: str) -> bytes | None:
+        """Read the file at a path in the container; None if no mount has it. Raises Obstacle if that is unknown."""
+        mounts, inner = self._map_mounts(), PurePosixPath(path)
         if (target := max(filter(inner.is_relative_to, mounts), key=len, default=None)) is None:
             return None
         unknown = Obstacle(f"the file {path}, which is not on this machine or cannot be read")
@@ -89,8 +96,8 @@ class Proxy:
         except OSError:
             raise unknown from None
 
-    def _mounts(self) -> dict[str, Path | None]:
-        """By path in the container: the path on this machine, if it has one."""
+    def _map_mounts(self) -> dict[str, Path | None]:
+        """Return this machine's path, or None, for each mounted path in the container."""
         found: dict[str, Path | None] = {}
         for key, folder in (("configs", "/"), ("secrets", "/run/secrets")):
             found |= {os.path.join(folder, it.get("target") or it.get("source", "")): None for it in self.service[key]}
@@ -104,5 +111,5 @@ def _is_public(port: Node) -> bool:
     return port.get("published") in WEB_PORTS and port.get("host_ip", "") in EVERY_ADDRESS
 
 
-def _networks(service: Node) -> set[str]:
+def _list_networks(service: Node) -> set[str]:
     return {name for name, _entry in service["networks"].items()} or {"default"}

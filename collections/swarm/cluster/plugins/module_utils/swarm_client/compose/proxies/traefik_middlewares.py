@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from ..nodes import Node
-from .site import Obstacle, Route, Site, words_of
+from .site import Obstacle, Route, Site, split_words
 
 Options = dict[str, str]
 """Values by their dotted keys in lower case."""
@@ -34,7 +34,7 @@ _HEADERS = {
 _STS_FLAGS = {"stsincludesubdomains": "; includeSubDomains", "stspreload": "; preload"}
 
 
-def below(options: Options, prefix: str) -> dict[str, Options]:
+def group_options(options: Options, prefix: str) -> dict[str, Options]:
     """Group the options that begin with the prefix by their next word."""
     groups: dict[str, Options] = {}
     for key, value in options.items():
@@ -48,26 +48,26 @@ class Middlewares:
     """The middlewares that the labels of a project define. Each router may use all of them."""
 
     def __init__(self, labels: Options, disputed: set[str], services: Node) -> None:
-        defined = below(labels, "traefik.http.middlewares.")
+        defined = group_options(labels, "traefik.http.middlewares.")
         self._defined = {name: options for name, options in defined.items() if name not in disputed}
         self._services = services
 
     def apply(self, names: list[str], routes: list[Route], site: Site) -> None:
         """Add the labels of these middlewares to the routes. What has no label goes to the site."""
-        for name, kind, options in self._resolved(names, site, set()):
+        for name, kind, options in self._resolve_chains(names, site, set()):
             try:
                 for route in routes:
-                    self._translate(name, kind, options, route, site)
+                    self._translate_middleware(name, kind, options, route, site)
             except Obstacle as obstacle:
                 site.obstacles.append(f"middleware {name} ({obstacle})")
 
-    def only_redirect(self, names: list[str]) -> bool:
-        """Whether these middlewares change the scheme, and are no guards."""
+    def is_only_redirect(self, names: list[str]) -> bool:
+        """Return whether these middlewares change the scheme, and are no guards."""
         trial = Site("")
-        kinds = {kind for _name, kind, _options in self._resolved(names, trial, set())}
+        kinds = {kind for _name, kind, _options in self._resolve_chains(names, trial, set())}
         return not trial.obstacles and kinds - {*_HARMLESS, "headers"} == {"redirectscheme"}
 
-    def _resolved(self, names: list[str], site: Site, seen: set[str]) -> Iterator[tuple[str, str, Options]]:
+    def _resolve_chains(self, names: list[str], site: Site, seen: set[str]) -> Iterator[tuple[str, str, Options]]:
         for written in names:
             name = re.sub("@(docker|swarm)$", "", written.lower())
             if name in seen:
@@ -75,13 +75,13 @@ class Middlewares:
             seen.add(name)
             if name not in self._defined:
                 site.obstacles.append(f"middleware {written} (not defined in the labels, or defined twice)")
-            for kind, options in below(self._defined.get(name, {}), "").items():
+            for kind, options in group_options(self._defined.get(name, {}), "").items():
                 if kind == "chain":
-                    yield from self._resolved(words_of(options.get("middlewares", "")), site, seen)
+                    yield from self._resolve_chains(split_words(options.get("middlewares", "")), site, seen)
                 else:
                     yield name, kind, options
 
-    def _translate(self, name: str, kind: str, options: Options, route: Route, site: Site) -> None:
+    def _translate_middleware(self, name: str, kind: str, options: Options, route: Route, site: Site) -> None:
         if kind == "compress" and not any("contenttypes" in key and options[key] != _EVENTS for key in options):
             if options.get("", "").lower() != "false":
                 route.labels["compress"] = "true"
@@ -95,14 +95,14 @@ class Middlewares:
         elif unknown := options.keys() - _KNOWN_OPTIONS[kind]:
             raise Obstacle(f"{kind}.{min(unknown)}")
         elif kind in ("ipallowlist", "ipwhitelist"):
-            route.guard("allow", ",".join(words_of(options.get("sourcerange", ""))))
+            route.add_guard("allow", ",".join(split_words(options.get("sourcerange", ""))))
         elif kind == "basicauth":
-            site.ask_for_password(route, name)
+            site.add_basic_auth(route, name)
         elif kind == "forwardauth":
-            headers = words_of(options.get("authresponseheaders", ""))
-            site.ask_service(route, options.get("address", ""), headers, self._services)
+            headers = split_words(options.get("authresponseheaders", ""))
+            site.add_forward_auth(route, options.get("address", ""), headers, self._services)
         elif kind == "stripprefix":
-            prefixes = [prefix.removesuffix("/") for prefix in words_of(options.get("prefixes", ""))]
+            prefixes = [prefix.removesuffix("/") for prefix in split_words(options.get("prefixes", ""))]
             overlapping = [it for it in prefixes if it.startswith(route.path) or route.path.startswith(it)]
             if overlapping[:1] != [route.path] or not route.path or "strip_path" in route.labels:
                 raise Obstacle("stripprefix of something other than the router's path")
@@ -111,7 +111,9 @@ class Middlewares:
 
 
 def _set_headers(options: Options, route: Route) -> list[str]:
-    """Returns the options that have no label. A task may trust a request's header because the proxy sets it."""
+    """Add the header labels to a route, and return the options that have no label.
+
+    A custom request header raises Obstacle: a task may trust the header because the proxy sets it."""
     headers, left_out = {}, []
     for key, value in options.items():
         group, _dot, name = key.partition(".")

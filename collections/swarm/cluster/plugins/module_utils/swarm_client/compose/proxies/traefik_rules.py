@@ -20,9 +20,9 @@ _TOKEN = re.compile(r'`[^`]*`|"[^"]*"|&&|\|\||!|\n')
 _OPERATORS = {"&&": " and ", "||": " or ", "!": " not ", "\n": " "}
 
 
-def routes_of(rule: str) -> Iterator[Route]:
-    """One route for each alternative of the rule. Raises Obstacle."""
-    for case in _parsed(rule):
+def parse_routes(rule: str) -> Iterator[Route]:
+    """Yield one route for each alternative of the rule. Raises Obstacle."""
+    for case in _parse_rule(rule):
         matchers = dict(case)
         if odd := matchers.keys() - {"Host", "PathPrefix", "ClientIP"}:
             raise Obstacle(f"the matcher {min(odd)}")
@@ -33,33 +33,33 @@ def routes_of(rule: str) -> Iterator[Route]:
             yield Route(matchers["Host"], path.removesuffix("/"), dict(guards))
 
 
-def names_of(rule: str) -> set[str]:
-    """The names that a rule may match, whatever its other matchers mean."""
+def find_host_names(rule: str) -> set[str]:
+    """Return the names that a rule may match, whatever its other matchers mean."""
     try:
-        return {name.lower() for case in _parsed(rule) for name in dict(case).get("Host", [EVERY_NAME])}
+        return {name.lower() for case in _parse_rule(rule) for name in dict(case).get("Host", [EVERY_NAME])}
     except Obstacle:
         return {EVERY_NAME}
 
 
-def _parsed(rule: str) -> list[Case]:
+def _parse_rule(rule: str) -> list[Case]:
     python = _TOKEN.sub(lambda token: _OPERATORS.get(token[0]) or repr(token[0][1:-1]), rule)
     try:
-        return _cases(ast.parse(python.strip(), mode="eval").body)
+        return _list_alternatives(ast.parse(python.strip(), mode="eval").body)
     except (SyntaxError, TypeError, ValueError, RecursionError, MemoryError):
         raise Obstacle("a rule of this form") from None
 
 
-def _cases(node: ast.expr) -> list[Case]:
-    """The alternatives of an expression. Raises ValueError."""
+def _list_alternatives(node: ast.expr) -> list[Case]:
+    """Return the alternatives of an expression. Raises ValueError."""
     match node:
         case ast.Call(ast.Name(matcher), arguments) if arguments:
             return [[(matcher, [str(ast.literal_eval(argument)) for argument in arguments])]]
         case ast.BoolOp(ast.Or(), parts):
-            return [case for part in parts for case in _cases(part)]
+            return [case for part in parts for case in _list_alternatives(part)]
         case ast.BoolOp(ast.And(), parts):
             cases: list[Case] = [[]]
             for part in parts:
-                cases = [left + right for left, right in product(cases, _cases(part))]
+                cases = [left + right for left, right in product(cases, _list_alternatives(part))]
                 if len(cases) > MOST_CASES:
                     raise ValueError("too many alternatives")
             return cases

@@ -17,24 +17,29 @@ ALLOW_OLDER = "--allow-older (allow_older in Ansible)"
 COMPLETE = ("succeeded", "submitted", "found")
 
 
-def running_entry(state: State, service: str = "") -> Json:
-    """The last deployment or rollback that has reached its services, or this one; {} if there is none, or the stack
-    is down."""
+def find_running_entry(state: State, service: str = "") -> Json:
+    """Return the last complete deployment or rollback of the stack, or of one service.
+
+    Returns {} if there is none, or if the stack is down."""
     complete = [entry for entry in state.history if entry["Result"] in COMPLETE]
     complete = [it for it in complete if not service or it.get("Restores") or repositories.has_deployed(it, service)]
     return complete[-1] if complete and state.services else {}
 
 
 def is_new_commit(origin: Json, state: State) -> bool:
-    """Whether the history needs this commit even if no service changes. It may revert one that is still on its way."""
-    running = running_entry(state)
+    """Return whether the history needs this commit even if no service changes.
+
+    The commit may revert another commit whose deployment has not started yet."""
+    running = find_running_entry(state)
     completes = is_partial(running) and not is_partial(origin)
     return completes or commit_of(origin) not in ("", commit_of(running))
 
 
 def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
-    """Adds a warning instead if the user allows the commit, or if it may be on another line of development."""
-    origin, running = options.origin, running_entry(state)
+    """Return a refusal for each running commit that the new commit lacks.
+
+    Adds a warning instead if the user allows the commit, or if it may be on another line of development."""
+    origin, running = options.origin, find_running_entry(state)
     ours = commit_of(origin)
     if desired.stack_file or not ours or not repositories.is_same(origin, state.history):
         return []
@@ -42,11 +47,11 @@ def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> li
     unfinished = [entry for entry in state.history if entry["Number"] > running.get("Number", 0)]
     plan.warnings += [
         f"deployment {entry['Number']} of the later commit {commit_of(entry)} did not succeed. Its migrations may have "
-        f"run, and services that have it go back to commit {ours}."
+        f"run, and services that run that commit go back to commit {ours}."
         for entry in unfinished[-1:]
         if commit.precedes(commit_of(entry))
     ]
-    entries = [running_entry(state, short) for short, change in plan.services.items() if change.current]
+    entries = [find_running_entry(state, short) for short, change in plan.services.items() if change.current]
     by_commit = {commit_of(entry): entry for entry in (*entries, running)}
     return [text for entry in by_commit.values() for text in _compare_commit(commit, entry, state, options, plan)]
 
@@ -62,7 +67,7 @@ def _compare_commit(commit: _Commit, running: Json, state: State, options: Optio
     elif commit.is_older_than(theirs) and commit.may_precede(theirs):
         finding = (
             f"commit {ours} is probably an ancestor of {runs}. This is a guess: it is older and on the same branch, "
-            f"but this clone lacks the commits between them. A full, current clone can tell"
+            f"but this clone lacks the commits between them. Use a full, up-to-date clone for an exact check"
         )
     elif commit.lacks(theirs):
         finding = f"commit {ours} does not contain {runs}"
@@ -90,7 +95,7 @@ def _explain_divergence(finding: str, running: Json) -> str:
 def _explain_age(finding: str, origin: Json, state: State) -> str:
     same = (origin["Commit"], commit_of(origin)) if is_partial(origin) else (origin["Commit"],)
     kept = [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]
-    back = f"deploy with {ALLOW_OLDER}; `swarm rollback` cannot restore this one, which the history does not keep"
+    back = f"deploy with {ALLOW_OLDER}; `swarm rollback` cannot restore this commit, which the history does not keep"
     if kept:
         back = f"run `swarm rollback {kept[-1]}`, or deploy with {ALLOW_OLDER}"
     return f"{finding}.\nDeploy the newest commit. To go back on purpose, {back}."
@@ -106,8 +111,8 @@ class _Commit:
         for entry in (it for it in entries if it.get("Lineage")):
             self._ancestors.setdefault(commit_of(entry), set()).update(entry["Lineage"]["Ancestors"])
 
-    def _reached_from(self, commit: str) -> set[str]:
-        """The commit and all its known ancestors."""
+    def _collect_ancestors(self, commit: str) -> set[str]:
+        """Return the commit and all its known ancestors."""
         reached, due = {commit}, [commit]
         while due:
             found = self._ancestors.get(due.pop(), set()) - reached
@@ -116,20 +121,20 @@ class _Commit:
         return reached
 
     def follows(self, commit: str) -> bool:
-        """Whether ours is known to descend from it."""
-        return commit in self._reached_from(self._ours)
+        """Return whether our commit is known to descend from `commit`."""
+        return commit in self._collect_ancestors(self._ours)
 
     def precedes(self, commit: str) -> bool:
-        """Whether ours is known to be its ancestor."""
-        earlier = self._reached_from(commit)
+        """Return whether our commit is known to be an ancestor of `commit`."""
+        earlier = self._collect_ancestors(commit)
         return commit != self._ours and not earlier.isdisjoint([self._ours, *self._origin.get("Descendants", ())])
 
     def lacks(self, commit: str) -> bool:
-        """Whether the clone shows enough of the past to rule out that ours descends from a commit."""
+        """Return whether the clone shows enough of the past to rule out that ours descends from a commit."""
         since = self._origin.get("CompleteSince")
         if since is not None:
             return not since or since < self._lineages.get(commit, {}).get("Time", 0)
-        parents, seen, due = self._origin.get("Parents", {}), self._reached_from(commit), [self._ours]
+        parents, seen, due = self._origin.get("Parents", {}), self._collect_ancestors(commit), [self._ours]
         while due:  # each line of a shallow clone must end at an ancestor of that commit
             if (known := parents.get(due.pop())) is None:
                 return False
@@ -138,15 +143,15 @@ class _Commit:
         return True
 
     def shares_branch(self, commit: str) -> bool:
-        """Whether a commit was deployed from the branch that ours is on."""
+        """Return whether a commit was deployed from the branch that ours is on."""
         branch = self._origin["Lineage"]["Branch"]
         return bool(branch) and branch == self._lineages.get(commit, {}).get("Branch")
 
     def is_older_than(self, commit: str) -> bool:
-        """By the committers' clocks."""
+        """Return whether our commit is older than `commit`, by the committers' clocks."""
         return bool(self._origin["Lineage"]["Time"] < self._lineages.get(commit, {}).get("Time", 0))
 
     def may_precede(self, commit: str) -> bool:
-        """Whether both are on one branch, and nothing shows that they have diverged, as after a force-push."""
-        have_diverged = not self._reached_from(commit).isdisjoint(self._reached_from(self._ours))
+        """Return whether both are on one branch, and nothing shows that they have diverged, as after a force-push."""
+        have_diverged = not self._collect_ancestors(commit).isdisjoint(self._collect_ancestors(self._ours))
         return self.shares_branch(commit) and not have_diverged and commit not in self._origin["Others"]

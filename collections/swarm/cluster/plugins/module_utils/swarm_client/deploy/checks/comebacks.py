@@ -27,14 +27,17 @@ _WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")
 def find_refusals(state: State, plan: Plan, variables: Variables, listed: list[Json], restored: Json) -> list[str]:
     """Return each reason with its remedy. `listed` has the times of the stored variables, and `restored` is the entry
     of the history that the plan restores."""
-    rotated = {name: variables[name].value for name in sorted(_find_rotated(listed, restored) & variables.keys())}
+    rotated = {
+        name: variables[name].value for name in sorted(_find_rotated_variables(listed, restored) & variables.keys())
+    }
     openings = [*guards.losses(plan), *public_ports.reopened_databases(plan)]
     found = [
-        f"{text.rstrip('.')}. To keep that closed, revert the commit's other changes and deploy." for text in openings
+        f"{text.rstrip('.')}. To keep the access restriction, revert the commit's other changes and deploy."
+        for text in openings
     ]
     for short, change in plan.services.items():
         present, former = read_both_versions(change, state, plan)
-        names = [*_find_values(present, former, variables, restored), *_find_in_configs(present, former, rotated)]
+        names = [*_find_values(present, former, variables, restored), *_find_config_values(present, former, rotated)]
         names += _find_secrets(present, former, find_entry(state, short))
         if names:
             found.append(
@@ -71,14 +74,14 @@ def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]
             yield f"the {part}"
 
 
-def _find_rotated(listed: list[Json], restored: Json) -> set[str]:
+def _find_rotated_variables(listed: list[Json], restored: Json) -> set[str]:
     """Return the stored variables that were changed, and not only added, after a deployment."""
     since = datetime.fromisoformat(restored["CreatedAt"])
     changed = [it for it in listed if it["UpdatedAt"] != it["CreatedAt"]]
     return {it["Name"] for it in changed if datetime.fromisoformat(it["UpdatedAt"]) > since}
 
 
-def _find_in_configs(present: Parts, former: Parts, rotated: dict[str, str]) -> Iterator[str]:
+def _find_config_values(present: Parts, former: Parts, rotated: dict[str, str]) -> Iterator[str]:
     """Yield the changed variables in the configs that go back. The history does not show a config's old content."""
     for part, text in present.items():
         if not part.startswith("file ") or former.get(part, text) == text:
@@ -90,5 +93,5 @@ def _find_in_configs(present: Parts, former: Parts, rotated: dict[str, str]) -> 
 
 
 def _is_tag(value: str, present: Parts) -> bool:
-    """Whether a value is the tag of the service's image, and so belongs to its release."""
+    """Return whether a value is the tag of the service's image, and so belongs to its release."""
     return present.get("image", "").endswith(f":{value}")

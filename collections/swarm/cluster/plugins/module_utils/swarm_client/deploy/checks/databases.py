@@ -1,4 +1,4 @@
-"""Stops a deployment or a rollback that would part PostgreSQL from its data.
+"""Stops a deployment or a rollback that would separate PostgreSQL from its data.
 
 It asks the hosts about images and volumes, and data/postgres.py decides. A deployment plans again after its pulls and
 builds, so this check sees each new image before a service changes.
@@ -24,7 +24,7 @@ from ..state import State
 
 _ADVICE = (
     "Keep the image, the mount and PGDATA that fit the data, or upgrade as docs/how-to/postgres-upgrade.md shows. If "
-    "you mean this change, use --allow-database-change (allow_database_change in Ansible)."
+    "this change is intended, use --allow-database-change (allow_database_change in Ansible)."
 )
 
 
@@ -91,7 +91,9 @@ def _read_image(services: Services, state: State, reference: str) -> ImageFacts 
 
 
 def _read_volume(services: Services, state: State, volume: str) -> dict[str, str] | None:
-    """Return None for a host's folder, a driver's volume, a host that is down, and an agent before 0.8."""
+    """Return what a volume's host reports about the PostgreSQL data folders in it.
+
+    Returns None for a host's folder, a driver's volume, a host that is down, and an agent before 0.8."""
     client = services.client
     if not volume or "{{" in volume:
         return None

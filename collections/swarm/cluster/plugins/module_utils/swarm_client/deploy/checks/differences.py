@@ -1,7 +1,7 @@
-"""Finds the inputs (resources/inputs.py) that give a service something else than they gave before. No I/O.
+"""Finds the inputs (resources/inputs.py) whose value in a service differs from the deployed value. No I/O.
 
 The history has no values, so the deployed specs are the evidence. An input is compared at the parts that stay. If it
-has none, as after a rename, its value is looked for in the parts that go. machine.py judges the differences.
+has none, as after a rename, its value is looked for in the removed parts. machine.py judges the differences.
 """
 
 from __future__ import annotations
@@ -44,7 +44,9 @@ def find_entry(state: State, service: str = "") -> Json:
 
 
 def _add_failures(entry: Json, state: State) -> Json:
-    """A later deployment that has failed may have left its checkout's values in some services."""
+    """Return the entry with the inputs of later failed deployments.
+
+    A later deployment that has failed may have left its checkout's values in some services."""
     checkouts, sources = entry["Inputs"]["Checkouts"], dict(entry["Inputs"]["Sources"])
     for later in state.history:
         if later["Number"] > entry["Number"] and later["Result"] not in COMPLETE and later.get("Inputs"):
@@ -61,7 +63,7 @@ def read_sources(entry: Json) -> dict[str, str]:
 
 
 def is_same_commit(origin: Json, entry: Json) -> bool:
-    """Whether both are one commit without changes."""
+    """Return whether both are one commit without changes."""
     commit = repositories.commit_of(origin)
     return bool(commit) and all(it.get("Commit", "").split(" ")[0] == commit for it in (origin, entry))
 
@@ -116,7 +118,7 @@ class Comparison:
                 yield Difference(name, short, part, before, self._ours.get(name, NOWHERE), entry, is_certain)
 
     def _has_moved(self, use: Use, planned: str) -> bool:
-        """Whether a new part gets what a part that goes has had. One with the same name decides."""
+        """Return whether a new part gets the value of a removed part. A removed part of the same name decides."""
         if use["part"].startswith(("file ", "mount ")) and not planned:
             return True  # another part carries it
         texts = [text for part, text in self._leaving if part == use["part"] and " " in part]
@@ -146,7 +148,7 @@ class Comparison:
         return names if is_from_file or part not in self._versions[short][1] else []
 
     def _name_folder_files(self, short: str, part: str) -> Iterator[str]:
-        """Yield the input that has given a file, if its folder still travels as configs."""
+        """Yield the input that has given a file, if its folder is still sent as configs."""
         planned = self._versions[short][1]
         for target, folder in self._desired.variables.get("mounted_folders", {}).get(short, {}).items():
             inner = part.removeprefix(f"file {target.rstrip('/')}/")

@@ -15,10 +15,10 @@ from ..state import State, mounts_in
 
 
 def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """One refusal, which names each line whose deployed value would change."""
+    """Return one refusal, which names each line whose deployed value would change."""
     if not desired.former_values:
         return []
-    lost = _lost(desired, state, plan)
+    lost = _find_lost_values(desired, state, plan)
     values = [value for value in desired.former_values if lost.intersection(value["spellings"])]
     if not values:
         return []
@@ -26,32 +26,32 @@ def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     places = [f"{value['place']}: the deployed value would change" for value in values]
     advice = (
         f"${{COMPOSE_PROJECT_NAME}} is the stack's name, {name}, but the stack was deployed with {former!r} in its "
-        f"place. To keep its data and names, write that in these lines. To change them, deploy once with "
+        f"place. To keep its data and names, write {former!r} in these lines. To change the values, deploy once with "
         f"COMPOSE_PROJECT_NAME={name} in the environment (env in Ansible)."
     )
     return [*places, advice]
 
 
-def _lost(desired: Desired, state: State, plan: Plan) -> set[str]:
-    """The texts that a service's spec would lose, and the stack's volumes that a new one may replace."""
+def _find_lost_values(desired: Desired, state: State, plan: Plan) -> set[str]:
+    """Return the texts that a service's spec would lose, and the stack's volumes that a new one may replace."""
     lost: set[str] = set()
     for change in plan.services.values():
         deployed = change.current or state.departed.get(change.name) or {}
-        lost |= set(_texts(deployed.get("Spec"))) - set(_texts(change.spec))
+        lost |= set(_list_texts(deployed.get("Spec"))) - set(_list_texts(change.spec))
     new = [change.spec for change in plan.services.values() if not change.current and change.name not in state.departed]
     mounted = {mount.get("Source") for spec in new for mount in mounts_in(spec)} - {None}
     own = {volume["Name"] for volume in state.volumes if volume.get("Stack") == desired.name}
     return lost | (own - mounted if mounted - own else set())
 
 
-def _texts(value: Any, key: str = "") -> Iterator[str]:
+def _list_texts(value: Any, key: str = "") -> Iterator[str]:
     if isinstance(value, str):
         yield image_name(value) if key == "Image" else value
     elif isinstance(value, list):
         for item in value:
-            yield from _texts(item)
+            yield from _list_texts(item)
     elif isinstance(value, dict):
         for name, part in value.items():
-            yield from _texts(part, name)
+            yield from _list_texts(part, name)
             if key == "Labels":
                 yield f"{name}={part}"

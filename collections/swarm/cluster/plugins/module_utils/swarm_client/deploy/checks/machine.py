@@ -1,7 +1,7 @@
 """Stops a deployment that changes a service only because this machine differs from the last one. No I/O.
 
 The history says where each input of the running deployment came from (resources/inputs.py), and the running specs
-show what it gave. A change is the user's wish if it comes from a tracked file, a stored variable, a value that is given
+show what it gave. A change is intended if it comes from a tracked file, a stored variable, a value that is given
 to this run, or an edit in a checkout that agreed with the stack before.
 """
 
@@ -37,7 +37,7 @@ def find_refusals(desired: Desired, state: State, options: Options, plan: Plan, 
     allowed = {ALLOW_EMPTY: options.allow_empty, ALLOW_LOCAL: options.allow_local, "": True}
     refusals = []
     reasons = [*_compare_files(origin, state, plan), *_compare_values(desired, origin, state, plan, read_kept)]
-    reasons += [*_compare_profiles(desired, origin, state, plan), *_find_uncommitted(origin, state, plan)]
+    reasons += [*_compare_profiles(desired, origin, state, plan), *_find_uncommitted_changes(origin, state, plan)]
     if origin.get("Converted") and plan.services:
         plan.warnings.append(
             f"this checkout has CRLF line ends in {listed(origin['Converted'])}, but git has LF. A script with CRLF "
@@ -47,7 +47,7 @@ def find_refusals(desired: Desired, state: State, options: Options, plan: Plan, 
         if allowed[flag]:
             plan.warnings.append(fact)
         else:
-            refusals.append(f"{fact}. {remedy} If you mean the change, deploy with {flag}.")
+            refusals.append(f"{fact}. {remedy} If the change is intended, deploy with {flag}.")
     lacking = tuple(f": {name} is empty or not set" for name in re.findall(r" got (\w+) from ", " ".join(refusals)))
     plan.warnings[:] = [text for text in plan.warnings if not text.partition(", so its default")[0].endswith(lacking)]
     return refusals
@@ -60,7 +60,7 @@ def record_inputs(desired: Desired, state: State, origin: Json, plan: Plan) -> t
     ours, theirs = origin["Inputs"], find_entry(state).get("Inputs") or {}
     others = [it for it in theirs.get("Checkouts", ()) if it not in ours["Checkouts"]]
     differences = [it for it in Comparison(desired, origin, state, plan).find_differences() if it.is_certain]
-    if left_out := _list_left_out(desired, state):  # they keep what the earlier inputs gave
+    if left_out := _list_inactive_services(desired, state):  # they keep what the earlier inputs gave
         waived = set(map(inputs.name_profile, left_out)) if plan.services else set()
         waived.update(filter(inputs.is_choice, theirs.get("Sources", ())))
         kept = {name: source for name, source in theirs.get("Sources", {}).items() if name not in waived}
@@ -76,7 +76,7 @@ def _outdates_checkouts(difference: Difference) -> bool:
 
 
 def _has_agreed(origin: Json, entry: Json) -> bool:
-    """Whether this checkout's own files once gave what runs. If they differ now, the user has edited them."""
+    """Return whether this checkout's files once matched the deployment. If they differ now, the user edited them."""
     return origin["Inputs"]["Checkouts"][0] in (entry.get("Inputs") or {}).get("Checkouts", ())
 
 
@@ -118,25 +118,28 @@ def _compare_files_with(entry: Json, origin: Json) -> Iterator[tuple[str, str, s
             yield f"only this checkout adds {path}, which {last} did not use", naming, ALLOW_LOCAL
 
 
-def _list_left_out(desired: Desired, state: State) -> list[str]:
+def _list_inactive_services(desired: Desired, state: State) -> list[str]:
     """Return the deployed services that are in no active profile."""
     return [] if desired.named else [short for short in desired.inactive if state.service(short)]
 
 
 def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
     """Yield a reason for each service that would stay behind because this run lacks COMPOSE_PROFILES."""
-    for short in _list_left_out(desired, state):
+    for short in _list_inactive_services(desired, state):
         entry = find_entry(state, short)
         before = read_sources(entry).get(inputs.name_profile(short), "")
         if before and _is_lacking(Difference("COMPOSE_PROFILES", short, "", before, NOWHERE, entry), origin):
-            fact = f"the profile of {short} came from COMPOSE_PROFILES, but this run lacks it and leaves {short} behind"
-            remedy = "Name it there or with --profile (profiles in Ansible)."
+            fact = (
+                f"the profile of {short} came from COMPOSE_PROFILES, but this run lacks that profile and does not "
+                f"update {short}"
+            )
+            remedy = "Name the profile in COMPOSE_PROFILES or with --profile (profiles in Ansible)."
             yield fact, remedy, ALLOW_EMPTY if plan.services else ""
         elif plan.services:
             plan.notes.append(f"Service {short} is in no active profile, so it stays as it is.")
 
 
-def _find_uncommitted(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+def _find_uncommitted_changes(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
     """Yield a warning for another checkout's uncommitted changes. They may have been committed since."""
     for entry in (find_entry(state, short) for short, change in plan.services.items() if change.current):
         is_dirty = entry.get("Commit", "").split(" ")[0].endswith("-dirty")
@@ -145,7 +148,7 @@ def _find_uncommitted(origin: Json, state: State, plan: Plan) -> Iterator[tuple[
 
 
 def _is_lacking(difference: Difference, origin: Json) -> bool:
-    """Whether the last machine had a value that this machine was not given."""
+    """Return whether the last machine had a value that this machine was not given."""
     before, now, entry = difference.before, difference.now, difference.entry
     if not entry.get("Inputs"):
         return now == NOWHERE and difference.part.startswith(_REACH) and is_same_commit(origin, entry)
@@ -162,14 +165,14 @@ def _is_lacking(difference: Difference, origin: Json) -> bool:
 
 
 def _is_foreign(difference: Difference, origin: Json) -> bool:
-    """Whether a value of this checkout replaces one that the checkout has never had."""
+    """Return whether a value of this checkout replaces one that the checkout has never had."""
     if difference.part == "image" and not is_same_commit(origin, difference.entry):  # a release has a new tag
         return False
     return bool(difference.before) and difference.now == CHECKOUT and not _has_agreed(origin, difference.entry)
 
 
 def _was_changed_by_hand(difference: Difference, state: State, plan: Plan, kept: dict[str, Json]) -> bool:
-    """Whether the plan only restores what the last deployment gave, as after `swarm scale`."""
+    """Return whether the plan only restores what the last deployment gave, as after `swarm scale`."""
     change = plan.services[difference.service]
     if change.name not in kept or not change.current or difference.entry["ID"] != state.history[-1]["ID"]:
         return False
@@ -200,20 +203,22 @@ def _compare_values(
 
 
 def _choose_remedy(difference: Difference, origin: Json) -> str:
-    """`--for` keeps a stored variable out of the env files that have never had it."""
+    """Return the advice for a difference.
+
+    `--for` keeps a stored variable out of the env files that have never had it."""
     name = difference.name
     variable, file = inputs.split_entry(name)
     if not inputs.is_variable(name):
         path = name.removeprefix(inputs.name_file(""))
         if inputs.is_env_name(path):
-            return f"Run `swarm env import {path}` where that file is right."
+            return f"Run `swarm env import {path}` on a machine that has the correct file."
         return "Get the version of that file that was deployed."
     if any(inputs.is_choice(it, name) for it in read_sources(origin)):
         return f"Give {name} the deployed value in .env or the environment; a stored variable cannot choose a path."
     command = f"swarm env set {variable} --for {file or '/dev/null'}"
     if not file and difference.before != CHECKOUT:
         return f"Store the right value for everybody with `{command}`."
-    return f"Run `swarm env import {file or '.env'}` where that file is right, or `{command}`."
+    return f"Run `swarm env import {file or '.env'}` on a machine that has the correct file, or `{command}`."
 
 
 def _explain_difference(difference: Difference, origin: Json) -> tuple[str, str, str] | None:

@@ -21,7 +21,7 @@ from ..state import State, mounts_in
 
 def review(desired: Desired, state: State, options: Options, plan: Plan) -> None:
     """Add the refusals and warnings to a finished plan."""
-    others = _list_others(state)
+    others = _list_other_services(state)
     changes = plan.services
     specs = {short: changes[short].spec if short in changes else state.spec(short) or {} for short in desired.services}
     for name, entry in {entry["name"]: entry for entry in desired.networks.values()}.items():
@@ -32,12 +32,12 @@ def review(desired: Desired, state: State, options: Options, plan: Plan) -> None
 
 
 def review_restored_names(state: State, plan: Plan) -> None:
-    """Refuse a rollback that makes a network's stack and a guest share a name. Two guests get a warning."""
-    others = _list_others(state)
+    """Refuse a rollback that gives two stacks the same alias on a network. Only warn if neither owns the network."""
+    others = _list_other_services(state)
     for (name, network), (short, change) in product(state.networks.items(), plan.services.items()):
-        new = _aliases(change.spec, network) - _aliases(state.spec(short), network)
+        new = _read_aliases(change.spec, network) - _read_aliases(state.spec(short), network)
         for other in others if new else ():
-            if shared := new & _aliases(other, network):
+            if shared := new & _read_aliases(other, network):
                 text = f"service {short}: {_describe_clash(name, min(shared), other['Name'])}"
                 if labels_of(network).get(NAMESPACE) in (state.stack, labels_of(other)[NAMESPACE]):
                     plan.refusals.append(f"{text} Take that service off the network, or deploy the files instead.")
@@ -45,7 +45,7 @@ def review_restored_names(state: State, plan: Plan) -> None:
                     plan.warnings.append(text)
 
 
-def _list_others(state: State) -> list[Json]:
+def _list_other_services(state: State) -> list[Json]:
     return [
         service["Spec"]
         for service in state.all_services
@@ -54,15 +54,18 @@ def _list_others(state: State) -> list[Json]:
 
 
 def _describe_clash(network: str, name: str, services: str) -> str:
-    return f"on network {network}, the name {name} would also mean service {services}, and clients would reach either."
+    return (
+        f"on network {network}, the name {name} would also resolve to service {services}, and clients would reach "
+        "either service."
+    )
 
 
 def unseen(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """What `review` could not check if the client has an access key, which sees no other stack's services."""
+    """Return a warning for each new writable path. An access key cannot check it against other stacks' services."""
     found = []
     for short, change in plan.services.items():
         before = state.spec(short)
-        for _server, path, _target in sorted(_written(change.spec) - _written(before)):
+        for _server, path, _target in sorted(_list_writable_paths(change.spec) - _list_writable_paths(before)):
             text = f"an access key cannot check whether another stack writes to {path}"
             found.append(desired.at(short, "Mounts", text))
     return found
@@ -81,32 +84,32 @@ def _review_network(
     owner = labels_of(network).get(NAMESPACE, desired.name)
     is_borrowed = owner != desired.name and not entry["external"] and not desired.stack_file
     is_guarded = state.is_own(network) and not options.take_over and not desired.stack_file
-    if is_borrowed and not any(_aliases(state.spec(short), network) for short in specs):
+    if is_borrowed and not any(_read_aliases(state.spec(short), network) for short in specs):
         plan.notes.append(f"Network {name} belongs to stack {owner}. This stack joins it.")
     for short, spec in specs.items():
-        aliases = _aliases(spec, network)
-        rivals = {other["Name"]: common for other in others if (common := aliases & _aliases(other, network))}
+        aliases = _read_aliases(spec, network)
+        rivals = {other["Name"]: common for other in others if (common := aliases & _read_aliases(other, network))}
         if not rivals:
             continue
         shared, services = set().union(*rivals.values()), ", ".join(sorted(rivals))
-        if (is_borrowed or is_guarded) and (new := shared - _aliases(state.spec(short), network)):
+        if (is_borrowed or is_guarded) and (new := shared - _read_aliases(state.spec(short), network)):
             remedy = (
-                "Give the network another name. To join it all the same, declare it with external: true."
+                "Give the network another name. To join it anyway, declare it with external: true."
                 if is_borrowed
-                else "Rename one of them, or take the other off the network. To share the name, deploy once with "
-                "--take-over (take_over in Ansible)."
+                else "Rename one of the services, or remove the other service from the network. To share the name, "
+                "deploy once with --take-over (take_over in Ansible)."
             )
             text = f"{_describe_clash(name, min(new), services)} {remedy}"
             plan.refusals.append(desired.at(short, "Networks", text))
         else:
             text = (
-                f"on network {name}, the name {min(shared)} also means service {services}. Clients there reach either, "
-                f"unless they use the name {desired.full(short)}."
+                f"on network {name}, the name {min(shared)} also resolves to service {services}. Clients there reach "
+                f"either service, unless they use the name {desired.full(short)}."
             )
             plan.warnings.append(desired.at(short, "Networks", text))
 
 
-def _aliases(spec: Json | None, network: Json) -> set[str]:
+def _read_aliases(spec: Json | None, network: Json) -> set[str]:
     joined = [it for it in read(spec, "TaskTemplate.Networks") or [] if it.get("Target") == network["Id"]]
     return {alias for it in joined for alias in it.get("Aliases") or []}
 
@@ -114,34 +117,36 @@ def _aliases(spec: Json | None, network: Json) -> set[str]:
 def _review_paths(
     short: str, spec: Json, others: list[Json], desired: Desired, state: State, options: Options, plan: Plan
 ) -> None:
-    """Different programs often share a folder on purpose, so they get one warning. A service of the same name is
-    most likely the same program."""
-    written, before = _written(spec), _written(state.spec(short))
+    """Refuse or warn if a service writes to the same path as a service of another stack.
+
+    Different programs often share a folder on purpose, so they get one warning. A service of the same name is most
+    likely the same program."""
+    written, before = _list_writable_paths(spec), _list_writable_paths(state.spec(short))
     for other in others if written else ():
         is_twin = other["Name"] == f"{labels_of(other)[NAMESPACE]}_{short}"
-        is_apart = len({_host(spec), _host(other)} - {""}) > 1
-        for place in sorted(written & _written(other)):
+        is_apart = len({_read_fixed_host(spec), _read_fixed_host(other)} - {""}) > 1
+        for place in sorted(written & _list_writable_paths(other)):
             server, path, _target = place
             if (is_apart and not server) or (place in before and not is_twin):
                 continue
             if is_twin and place not in before and not options.take_over and not desired.stack_file:
                 text = (
-                    f"it would write to {path}, as service {other['Name']} does. Give it another path. If both should "
-                    f"write there, deploy once with --take-over (take_over in Ansible)."
+                    f"the service would write to {path}, as service {other['Name']} does. Give it another path. If "
+                    "both should write there, deploy once with --take-over (take_over in Ansible)."
                 )
                 plan.refusals.append(desired.at(short, "Mounts", text))
             else:
                 plan.warnings.append(
-                    desired.at(short, "Mounts", f"it writes to {path}, as service {other['Name']} does")
+                    desired.at(short, "Mounts", f"the service writes to {path}, as service {other['Name']} does")
                 )
 
 
-def _host(spec: Json) -> str:
+def _read_fixed_host(spec: Json) -> str:
     return named_host(read(spec, "TaskTemplate.Placement.Constraints"))
 
 
-def _written(spec: Json | None) -> set[tuple[str, str, str]]:
-    """The server, the path and the target of each writable mount of a path. The server is "" for the task's host."""
+def _list_writable_paths(spec: Json | None) -> set[tuple[str, str, str]]:
+    """Return the server, path and target of each writable mount of a path. The server is "" for the task's host."""
     found = set()
     for mount in (it for it in mounts_in(spec) if not it.get("ReadOnly")):
         options = read(mount, "VolumeOptions.DriverConfig.Options") or {}

@@ -17,17 +17,17 @@ _UNIQUE = re.compile(r"\.Service\.|\.Task\.(ID|Name)")  # templates that give ea
 
 
 def is_declared(mount: Json) -> bool:
-    """Whether a translated mount is a named volume that the project defines. An external one has no labels."""
+    """Return whether a translated mount is a named volume that the project defines. An external one has no labels."""
     return mount["type"] == "volume" and bool(mount.get("source")) and "labels" in mount
 
 
-def review(desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """Add the refusals."""
+def review_ownership(desired: Desired, state: State, options: Options, plan: Plan) -> None:
+    """Add the refusals for a stack of another project, and for other stacks' services and volumes."""
     if mismatch := repositories.mismatch(desired.name, options.origin, state.history):
         if options.take_over:
             is_forgotten = not repositories.is_known(repositories.to_remember(options.origin, state.history))
             then = " From now on, the stack accepts files from anywhere." if is_forgotten else ""
-            plan.warnings.append(f"{mismatch}. They take over its services and its data.{then}")
+            plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.{then}")
         elif options.origin.get("GitError"):
             plan.refusals.append(mismatch)
         else:
@@ -57,18 +57,22 @@ def review_objects(desired: Desired, state: State, plan: Plan, options: Options)
 
 
 def _review_volume(short: str, name: str, desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """A volume whose creator has left it may have been taken over, so the stacks that use it now count too."""
-    creator = _owner_of(name, state)
-    others = [service for service in state.all_services if _definers(service, name) - {desired.name}]
-    users = {stack for service in others for stack in _definers(service, name)}
-    is_mounted = any(_mounts_of(service, name) for service in state.services.values())
-    was_mounted = any(_definers(service, name) for service in state.departed.values())
+    """Refuse or warn if a volume belongs to another stack.
+
+    A volume whose creator has left it may have been taken over, so the stacks that use it now count too."""
+    creator = _find_owner(name, state)
+    others = [service for service in state.all_services if _find_defining_stacks(service, name) - {desired.name}]
+    users = {stack for service in others for stack in _find_defining_stacks(service, name)}
+    is_mounted = any(_find_mounts(service, name) for service in state.services.values())
+    was_mounted = any(_find_defining_stacks(service, name) for service in state.departed.values())
     only_guests = all(labels_of(service).get(volumes.LABEL) == volumes.SHARED for service in others)
     if (creator == desired.name and (is_mounted or only_guests)) or (not users and (is_mounted or was_mounted)):
         return
     owner = min(users) if users and creator not in users else creator
     fact = f"volume {name} belongs to stack {owner}"
-    advice = "Give it another name to get a volume of this stack. To use the same data, declare it with external: true."
+    advice = (
+        "Rename the volume to give this stack its own volume. To use the same data, declare it with external: true."
+    )
     is_shared = desired.services[short]["labels"].get(volumes.LABEL) == volumes.SHARED
     if users and (is_shared or is_mounted):  # a stack that has it already stays updatable
         plan.warnings.append(desired.at(short, "Mounts", f"{fact}, and both stacks use its data. {advice}"))
@@ -80,25 +84,25 @@ def _review_volume(short: str, name: str, desired: Desired, state: State, option
     elif is_shared or options.take_over:
         plan.warnings.append(desired.at(short, "Mounts", f"{fact}. This stack gets its data."))
     else:
-        renamed = "If this stack replaces that one, deploy once with --take-over (take_over in Ansible)."
+        renamed = "If this stack replaces the other stack, deploy once with --take-over (take_over in Ansible)."
         plan.refusals.append(desired.at(short, "Mounts", f"{fact}. {advice} {renamed}"))
 
 
-def _mounts_of(service: Json, name: str) -> list[Json]:
+def _find_mounts(service: Json, name: str) -> list[Json]:
     return [it for it in mounts_in(service["Spec"]) if _SLOT.sub("1", it.get("Source", "")) == _SLOT.sub("1", name)]
 
 
-def _definers(service: Json, name: str) -> set[str]:
-    """The stack of a service that mounts the volume, unless the volume is external to it."""
-    labels = [read(mount, "VolumeOptions.Labels") or {} for mount in _mounts_of(service, name)]
+def _find_defining_stacks(service: Json, name: str) -> set[str]:
+    """Return the stack of a service that mounts the volume, unless the volume is external to it."""
+    labels = [read(mount, "VolumeOptions.Labels") or {} for mount in _find_mounts(service, name)]
     return {it[NAMESPACE] for it in labels if it.get(NAMESPACE)}
 
 
-def _owner_of(name: str, state: State) -> str:
-    """The stack that created the volume, or else one that defines it. Without any, it is this one."""
+def _find_owner(name: str, state: State) -> str:
+    """Return the stack that created the volume, or else a stack that defines it, or else this stack."""
     first = _SLOT.sub("1", name)
     creator = next((it.get("Stack") for it in state.volumes if it["Name"] == first), state.volume_stacks.get(name))
     if creator:
         return str(creator)
     services = sorted(state.all_services, key=lambda it: it.get("CreatedAt", ""))
-    return next((stack for service in services for stack in _definers(service, name)), state.stack)
+    return next((stack for service in services for stack in _find_defining_stacks(service, name)), state.stack)

@@ -36,83 +36,83 @@ def review(desired: Desired, state: State, options: Options, plan: Plan) -> list
     if not any("taken" in recipe for recipe in desired.builds.values()):
         plan.notes += facts.get("build_notes", ())
     if facts.get("has_stored"):
-        hide(plan, facts["confidential"])
+        hide_values(plan, facts["confidential"])
     if desired.stack_file:
         return []
     blanks = facts.get("blanks", [])
     plan.warnings += [  # the file may have got another default, so this is no refusal
-        f"{_unset(blank)}, so its default replaces another value in {subject}"
-        for blank, subject in _replacing([it for it in blanks if it["default"]], state, plan, {})
+        f"{_describe_blank(blank)}, so its default replaces another value in {subject}"
+        for blank, subject in _find_replacing_blanks([it for it in blanks if it["default"]], state, plan, {})
     ]
     if options.allow_empty:
         return []
-    emptied = {short: _emptied(short, desired, state, plan) for short in plan.services}
+    emptied = {short: _find_emptied_variables(short, desired, state, plan) for short in plan.services}
     losses = list(facts.get("emptied", ()))
     losses += [
         desired.at(short, "Env", f"the deployment would empty {', '.join(it)}") for short, it in emptied.items() if it
     ]
     losses += [
-        f"{_unset(blank)}, but {subject} has a value in its place"
-        for blank, subject in _replacing([it for it in blanks if not it["default"]], state, plan, emptied)
+        f"{_describe_blank(blank)}, but {subject} has a value in its place"
+        for blank, subject in _find_replacing_blanks([it for it in blanks if not it["default"]], state, plan, emptied)
     ]
     advice = f"Set each variable, or store it for everybody with `swarm env set`. Or deploy with {ALLOW_EMPTY}."
     return [*losses, advice] if losses else []
 
 
-def _unset(blank: Blank) -> str:
+def _describe_blank(blank: Blank) -> str:
     return f"{blank['place']}: {blank['name']} is empty or not set"
 
 
-def _deployed(change: DeclareService, state: State) -> Json:
+def _read_deployed_spec(change: DeclareService, state: State) -> Json:
     return read(change.current or state.departed.get(change.name), "Spec") or {}
 
 
-def _emptied(short: str, desired: Desired, state: State, plan: Plan) -> list[str]:
-    """The variables of a service that would lose their values."""
+def _find_emptied_variables(short: str, desired: Desired, state: State, plan: Plan) -> list[str]:
+    """Return the variables of a service that would lose their values."""
     change = plan.services[short]
-    old, new = _environment(_deployed(change, state)), _environment(change.spec)
+    old, new = _read_environment(_read_deployed_spec(change, state)), _read_environment(change.spec)
     unset = desired.variables.get("unset", {}).get(short, ())
     due = [name for name, value in old.items() if value.strip() and (name in new or name in unset)]
     return [name for name in due if not new.get(name, "").strip()]
 
 
-def _replacing(
+def _find_replacing_blanks(
     blanks: list[Blank], state: State, plan: Plan, told: Mapping[str, list[str]]
 ) -> Iterator[tuple[Blank, str]]:
-    """The blanks that take the place of deployed text, each with that place. `told`: variables to skip, by service."""
+    """Yield each blank that replaces deployed text, with its place. `told` has the variables to skip, by service."""
     for short, change in plan.services.items():
-        texts, skipped = _texts(change.spec), {f"variable {name}" for name in told.get(short, ())}
+        texts, skipped = _list_texts(change.spec), {f"variable {name}" for name in told.get(short, ())}
         own = sorted(blanks, key=lambda blank: f" services.{short}." not in blank["place"])  # the likeliest first
-        for part, before in _texts(_deployed(change, state)).items():
-            fitting = (it for it in own if not it["default"] or _mentions(it, part))
-            if part not in skipped and (blank := _new_blank(before, texts.get(part, before), fitting)):
+        for part, before in _list_texts(_read_deployed_spec(change, state)).items():
+            fitting = (it for it in own if not it["default"] or _mentions_part(it, part))
+            if part not in skipped and (blank := _find_new_blank(before, texts.get(part, before), fitting)):
                 yield blank, f"the {part} of {change.name}"
     for config in (it for it in plan.changes if isinstance(it, CreateBlob) and it.kind == "config"):
         for _number, newest in blobs.versions(config.wanted.name, state.blobs["config"].values(), state.stack)[-1:]:
             old, new = blobs.shown_stored("config", newest), blobs.shown_content("config", config.wanted.data)
             fitting = (it for it in blanks if not it["default"] or " services." not in it["place"])
-            if blank := _new_blank([old], [new], fitting):
+            if blank := _find_new_blank([old], [new], fitting):
                 yield blank, f"config {newest['Spec']['Name']}"
 
 
-def _mentions(blank: Blank, part: str) -> bool:
-    """Whether its line names that part of a spec. Many lines have the same default, such as "true"."""
+def _mentions_part(blank: Blank, part: str) -> bool:
+    """Return whether a blank's line names this part of a spec. Many lines have the same default, such as "true"."""
     line = f"{blank['place']} {blank['before']} {blank['after']}"
     return bool(re.search(rf"(?<!\w){re.escape(part.rpartition(' ')[2])}(?!\w)", line))
 
 
-def _environment(spec: Json) -> dict[str, str]:
-    return _by_name(read(spec, f"{_CONTAINER}.Env"))
+def _read_environment(spec: Json) -> dict[str, str]:
+    return _parse_environment(read(spec, f"{_CONTAINER}.Env"))
 
 
-def _by_name(entries: list[str] | None) -> dict[str, str]:
+def _parse_environment(entries: list[str] | None) -> dict[str, str]:
     return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or [])
 
 
-def _texts(spec: Json) -> dict[str, list[str]]:
-    """The parts of a spec that a variable may be in, each in the ways that a compose file can write it."""
+def _list_texts(spec: Json) -> dict[str, list[str]]:
+    """Return the parts of a spec that a variable may be in, each in the ways that a compose file can write it."""
     labels = {**labels_of(spec), **(read(spec, f"{_CONTAINER}.Labels") or {})}
-    found = {f"variable {name}": [value, f"{name}={value}"] for name, value in _environment(spec).items()}
+    found = {f"variable {name}": [value, f"{name}={value}"] for name, value in _read_environment(spec).items()}
     found |= {f"label {name}": [value, f"{name}={value}"] for name, value in labels.items()}
     for key, field in _WORDS.items():
         words = read(spec, f"{_CONTAINER}.{field}") or []
@@ -124,29 +124,33 @@ def _texts(spec: Json) -> dict[str, list[str]]:
     return {**found, "user": [read(spec, f"{_CONTAINER}.User") or ""]}
 
 
-def _new_blank(before: list[str], after: list[str], blanks: Iterable[Blank]) -> Blank | None:
-    """Where a variable is empty, the texts on its two sides meet, around its default if it has one. If they did not
-    meet before, it had a value."""
+def _find_new_blank(before: list[str], after: list[str], blanks: Iterable[Blank]) -> Blank | None:
+    """Return the first blank whose variable had a value in the deployed texts.
+
+    Where a variable is empty, the texts on its two sides meet, around its default if it has one. If they did not meet
+    before, it had a value."""
     if before == after or not any(before):
         return None
-    old, new = (_bare(_EDGE.join(["", *texts, ""])) for texts in (before, after))
+    old, new = (_strip_separators(_EDGE.join(["", *texts, ""])) for texts in (before, after))
     for blank in blanks:
-        reach = len(_bare(blank["default"])) + _CONTEXT
+        reach = len(_strip_separators(blank["default"])) + _CONTEXT
         left, right = _EDGE + blank["before"], blank["after"] + _EDGE
         if blank["default"]:  # a neighbour's value may have changed; a refusal needs the longer seam
             left, right = left.rpartition(VALUE_EDGE)[2], right.partition(VALUE_EDGE)[0]
-        seam = _bare(left)[-_CONTEXT:] + _bare(right)[:reach]
+        seam = _strip_separators(left)[-_CONTEXT:] + _strip_separators(right)[:reach]
         if seam in new and seam not in old:
             return blank
     return None
 
 
-def _bare(text: str) -> str:
-    """A command loses its spaces and quotes when it is split into words, and a path its double slashes."""
+def _strip_separators(text: str) -> str:
+    """Remove spaces, quotes and slashes for a comparison.
+
+    A command loses its spaces and quotes when it is split into words, and a path its double slashes."""
     return re.sub(r"""[\s'"\\/]""", "", text.replace(VALUE_EDGE, ""))
 
 
-def hide(plan: Plan, values: Mapping[str, str]) -> None:
+def hide_values(plan: Plan, values: Mapping[str, str]) -> None:
     """Take the values out of the services' differences, for a stack that has stored variables.
 
     Former values are not known. So variables and commands are always hidden, and other texts on both sides."""
@@ -155,20 +159,20 @@ def hide(plan: Plan, values: Mapping[str, str]) -> None:
         for option in change.after.keys() - set(_NAMING):
             old, new = change.before.get(option), change.after[option]
             if option == "env":
-                sides = _hidden(_by_name(old), _by_name(new), None)
+                sides = _hide_entries(_parse_environment(old), _parse_environment(new), None)
                 old, new = ([f"{name}={text}" for name, text in side.items()] for side in sides)
             else:
-                old, new = _hidden(old, new, None if option in _COMMANDS else values)
+                old, new = _hide_entries(old, new, None if option in _COMMANDS else values)
             change.after[option] = new
             if option in change.before:
                 change.before[option] = old
 
 
-def _hidden(old: Any, new: Any, values: Mapping[str, str] | None) -> tuple[Any, Any]:
+def _hide_entries(old: Any, new: Any, values: Mapping[str, str] | None) -> tuple[Any, Any]:
     """Hide the entries that hold one of the values on either side. None hides all."""
     if isinstance(new, dict) or (isinstance(old, dict) and new is None):
         old, new = old if isinstance(old, dict) else {}, new or {}
-        pairs = {name: _hidden(old.get(name), new.get(name), values) for name in (*old, *new)}
+        pairs = {name: _hide_entries(old.get(name), new.get(name), values) for name in (*old, *new)}
         return {name: pairs[name][0] for name in old}, {name: pairs[name][1] for name in new}
     if values is not None and all(masked(str(side), values) == str(side) for side in (old, new)):
         return old, new
@@ -176,15 +180,15 @@ def _hidden(old: Any, new: Any, values: Mapping[str, str] | None) -> tuple[Any, 
 
 
 def hidden_diff(before: Json, after: Json, desired: Desired) -> tuple[Json, Json]:
-    """The same for an object that is no service, such as a config whose content has a variable."""
+    """Hide stored values in the difference of an object other than a service, such as a config with a variable."""
     if STAND_IN_HEADER in str(after):  # its values may be short, quoted or this machine's
-        return _hidden(before, after, {**desired.variables["confidential"], "": STAND_IN_HEADER})
+        return _hide_entries(before, after, {**desired.variables["confidential"], "": STAND_IN_HEADER})
     values = desired.variables.get("confidential")
-    return _hidden(before, after, values) if values else (before, after)
+    return _hide_entries(before, after, values) if values else (before, after)
 
 
 def masked(text: str, values: Mapping[str, str]) -> str:
-    """A message with ${NAME} in place of each value, also where Python has quoted it."""
+    """Return a message with ${NAME} in place of each value, also where Python has quoted it."""
     names = {form: name for name, value in values.items() for form in (value, repr(value)[1:-1]) if form in text}
     pattern = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
     return re.sub(pattern, lambda found: f"${{{names[found[0]]}}}", text) if names else text
@@ -197,25 +201,25 @@ def review_rollback(plan: Plan, variables: Variables) -> None:
     outdated: set[str] = set()
     for short, change in plan.services.items():
         present = read(change.current, "Spec") or {}
-        now, then = _environment(present), _environment(change.spec)
+        now, then = _read_environment(present), _read_environment(change.spec)
         names = [name for name, value in then.items() if now.get(name) != value]
-        if back := ", ".join([*names, *(f"secret {name}" for name in _other_secrets(change))]):
+        if back := ", ".join([*names, *(f"secret {name}" for name in _list_changed_secrets(change))]):
             fact = f"These values of {short} go back" if present else f"{short} returns with its former values"
             plan.notes.append(f"{fact}: {back}.")
         outdated |= {name for name in names if name in stored and stored[name] != then[name]}
-        before, after = (_EDGE.join(map(_EDGE.join, _texts(spec).values())) for spec in (present, change.spec))
+        before, after = (_EDGE.join(map(_EDGE.join, _list_texts(spec).values())) for spec in (present, change.spec))
         outdated |= {name for name, value in long_ones.items() if value in before and value not in after}
     if outdated:
         plan.warnings.append(
-            f"the restored services do not have the stored value of {', '.join(sorted(outdated))}. If the old one is "
+            f"the restored services do not have the stored value of {', '.join(sorted(outdated))}. If the old value is "
             f"revoked, deploy the old commit instead. The stored variables stay, and the next deployment uses them."
         )
     if stored:
-        hide(plan, long_ones)
+        hide_values(plan, long_ones)
 
 
-def _other_secrets(change: DeclareService) -> list[str]:
-    """The file names of the secrets that the service gets in another version."""
+def _list_changed_secrets(change: DeclareService) -> list[str]:
+    """Return the file names of the secrets that the service gets in another version."""
     present = {it["SecretID"] for it in read(change.current, f"Spec.{_CONTAINER}.Secrets") or []}
     wanted = read(change.spec, f"{_CONTAINER}.Secrets") or []
     return [read(it, "File.Name") or it["SecretName"] for it in wanted if it["SecretID"] not in present]

@@ -21,8 +21,8 @@ from ..state import State, mounts_in
 HOST_NETWORK = "the host's network"
 
 
-def _shared(one: Iterable[str], other: Iterable[str]) -> list[str]:
-    """Those of `one` that `other` has too. A path also counts if it is inside or around one of the other's."""
+def _find_shared_resources(one: Iterable[str], other: Iterable[str]) -> list[str]:
+    """Return the entries of `one` that `other` has too. Two paths also match if one contains the other."""
     return [own for own in one if any(_are_nested(own, theirs) for theirs in other)]
 
 
@@ -30,46 +30,61 @@ def _are_nested(one: str, other: str) -> bool:
     return f"{one}/".startswith(f"{other}/") or f"{other}/".startswith(f"{one}/")
 
 
-def _groups(desired: Desired) -> list[list[str]]:
+def _group_services(desired: Desired) -> list[list[str]]:
     groups: list[list[str]] = []
     for short, step in desired.steps.items():
-        near = [group for group in groups if any(_shared(step["local"], desired.steps[it]["local"]) for it in group)]
+        near = [
+            group
+            for group in groups
+            if any(_find_shared_resources(step["local"], desired.steps[it]["local"]) for it in group)
+        ]
         groups = [*(group for group in groups if group not in near), [*(it for group in near for it in group), short]]
     return groups
 
 
-def choose(desired: Desired, state: State, pinned: dict[str, str], plan: Plan) -> dict[str, str]:
-    """The host of each service in `pinned`, which has the owner of its managed volumes or ""."""
+def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: Plan) -> dict[str, str]:
+    """Return the host of each service in `pinned`, which maps a service to the owner of its managed volumes or ""."""
     hosts: dict[str, str] = {}
-    groups = _groups(desired)
+    groups = _group_services(desired)
     for group in (group for group in groups if not pinned.keys().isdisjoint(group)):
-        present = {short: pinned[short] or _host_of(state.service(short), state) for short in group if short in pinned}
-        claims = dict(_claims(group, desired, state, pinned))
+        present = {
+            short: pinned[short] or _find_current_host(state.service(short), state)
+            for short in group
+            if short in pinned
+        }
+        claims = dict(_find_required_hosts(group, desired, state, pinned))
         common = next(filter(None, (*claims, *present.values())), "")
         hosts.update({short: (host if len(claims) > 1 else "") or common for short, host in present.items()})
-        if len(claims) > 1 and (short := next((it for it in present if _mounts_more(it, desired, state)), "")):
+        if len(claims) > 1 and (short := next((it for it in present if _has_new_mounts(it, desired, state)), "")):
             reasons = ", but ".join(f"{what} is on {host}" for host, what in claims.items())
-            advice = "join the data with `swarm volume move`, or choose the host with deploy.placement.constraints"
-            plan.refusals.append(desired.at(short, "Mounts", f"it needs one host: {reasons}; {advice}"))
-    home = next(filter(None, hosts.values()), "") or _own_host(state.nodes, state)
+            advice = (
+                "move the data to one host with `swarm volume move`, or choose the host with "
+                "deploy.placement.constraints"
+            )
+            plan.refusals.append(desired.at(short, "Mounts", f"the service needs one host: {reasons}; {advice}"))
+    home = next(filter(None, hosts.values()), "") or _choose_default_host(state.nodes, state)
     if hosts and state.manager and not home:
         plan.refusals.append("no node is active and ready, so there is no host for the stack's data")
     for group in groups:
-        hosts.update({short: _suited(home, group, desired, state) for short in group if hosts.get(short) == ""})
-    plan.warnings += [text for group in groups for text in _split(group, desired, hosts) if state.manager]
+        hosts.update(
+            {short: _choose_suitable_host(home, group, desired, state) for short in group if hosts.get(short) == ""}
+        )
+    plan.warnings += [text for group in groups for text in _warn_of_split_group(group, desired, hosts) if state.manager]
     return hosts
 
 
-def _sources(spec: Json | None) -> list[str]:
+def _list_mount_sources(spec: Json | None) -> list[str]:
     return [mount["Source"] for mount in mounts_in(spec) if mount.get("Source", "/") != "/"]
 
 
-def _mounts_more(short: str, desired: Desired, state: State) -> bool:
-    return not set(desired.steps[short]["local"]) <= {*_sources(state.spec(short)), HOST_NETWORK}
+def _has_new_mounts(short: str, desired: Desired, state: State) -> bool:
+    return not set(desired.steps[short]["local"]) <= {*_list_mount_sources(state.spec(short)), HOST_NETWORK}
 
 
-def _claims(group: list[str], desired: Desired, state: State, pinned: dict[str, str]) -> Iterator[tuple[str, str]]:
-    """The hosts where the group must run, each with what is there."""
+def _find_required_hosts(
+    group: list[str], desired: Desired, state: State, pinned: dict[str, str]
+) -> Iterator[tuple[str, str]]:
+    """Yield each host where the group must run, with the data or the service that is there."""
     managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
     local = sorted({it for short in group for it in desired.steps[short]["local"]} - managed)
     for short in group:
@@ -78,12 +93,16 @@ def _claims(group: list[str], desired: Desired, state: State, pinned: dict[str, 
         if host := named_host(desired.services[short]["placement"]["constraints"]):
             yield host, short
     for name, service in state.services.items():  # also one that has left the files, as after a rename
-        if (used := _shared(local, _sources(service["Spec"]))) and (host := _host_of(service, state)):
+        if (used := _find_shared_resources(local, _list_mount_sources(service["Spec"]))) and (
+            host := _find_current_host(service, state)
+        ):
             yield host, f"{used[0]} of {name}"
     known = {read(node, "Description.Hostname") for node in state.nodes}
-    in_use = [it for service in state.services.values() for it in _sources(service["Spec"])]
+    in_use = [it for service in state.services.values() for it in _list_mount_sources(service["Spec"])]
     for name, service in state.departed.items():  # the stack was taken down, perhaps through another manager
-        used = _shared([it for it in local if not _shared([it], in_use)], _sources(service["Spec"]))
+        used = _find_shared_resources(
+            [it for it in local if not _find_shared_resources([it], in_use)], _list_mount_sources(service["Spec"])
+        )
         if used and (host := former_host(service["Spec"])) in known:
             yield host, f"{used[0]} of {name}"
     for name in local:
@@ -91,22 +110,29 @@ def _claims(group: list[str], desired: Desired, state: State, pinned: dict[str, 
             yield having[0], f"volume {name}"
 
 
-def _split(group: list[str], desired: Desired, hosts: dict[str, str]) -> Iterator[str]:
-    """Warn if two services may not see the same thing. storage.py does that for volumes that can be managed."""
+def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, str]) -> Iterator[str]:
+    """Yield a warning if two services that share a host resource may run on different hosts.
+
+    storage.py warns about the volumes that can be managed."""
     where = {it: hosts.get(it) or named_host(desired.services[it]["placement"]["constraints"]) for it in group}
     single = [short for short in group if not desired.services[short]["mode"].startswith("global")]
     for position, short in enumerate(single):
         step = desired.steps[short]
         for other in (it for it in single[:position] if not where[short] or where[it] != where[short]):
             if both := [
-                it for it in _shared(step["local"], desired.steps[other]["local"]) if it not in step["volumes"]
+                it
+                for it in _find_shared_resources(step["local"], desired.steps[other]["local"])
+                if it not in step["volumes"]
             ]:
-                text = f"it shares {both[0]} with {other} only on the same host; give both one constraint node.hostname"
+                text = (
+                    f"the service shares {both[0]} with {other} only on the same host; give both services the same "
+                    "node.hostname constraint"
+                )
                 yield desired.at(short, "Placement", text)
                 break
 
 
-def _host_of(service: Json | None, state: State) -> str:
+def _find_current_host(service: Json | None, state: State) -> str:
     if service is None or mode_of(service["Spec"]).startswith("global"):
         return ""
     tasks = [task for task in state.tasks_of(service) if task.get("NodeID")]
@@ -115,16 +141,16 @@ def _host_of(service: Json | None, state: State) -> str:
     return former_host(service["Spec"]) or (names.get(tasks[-1]["NodeID"], "") if tasks else "")
 
 
-def _suited(home: str, group: list[str], desired: Desired, state: State) -> str:
-    """`home`, unless only other hosts can run the group's images."""
+def _choose_suitable_host(home: str, group: list[str], desired: Desired, state: State) -> str:
+    """Return `home`, unless only other hosts can run the group's images."""
     nodes = state.nodes
     for short in group:
         nodes = platforms.able(nodes, short, desired, state)
     is_suited = any(read(node, "Description.Hostname") == home for node in nodes)
-    return home if is_suited else _own_host(nodes, state) or home
+    return home if is_suited else _choose_default_host(nodes, state) or home
 
 
-def _own_host(nodes: list[Json], state: State) -> str:
+def _choose_default_host(nodes: list[Json], state: State) -> str:
     usable = [
         (node["ID"] != state.manager, str(read(node, "Description.Hostname")))
         for node in nodes

@@ -23,23 +23,23 @@ _UNSET = {"internal": False, "attachable": False, "ipv6": False, "driver_options
 def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -> Names:
     """Add the objects that services refer to."""
     for key in {entry["name"]: key for key, entry in desired.networks.items() if not entry["external"]}.values():
-        _network(desired.networks[key], desired.places[f"networks/{key}"], desired.stack_file, state, plan)
+        _plan_network(desired.networks[key], desired.places[f"networks/{key}"], desired.stack_file, state, plan)
     if not options.allow_empty and not desired.stack_file:
         _review_env_files(desired, state, plan)
     if not options.lenient:
         _require_externals(desired, state, plan)
     for short, given in desired.services.items():
         for mount in (it for it in given["mounts"] if it["type"] == "volume" and "labels" in it and not is_data(it)):
-            if problem := _unreachable_setting(mount, state.spec(short), state):
+            if problem := _describe_ignored_setting(mount, state.spec(short), state):
                 plan.warnings.append(desired.at(short, "Mounts", problem))
     return {
-        f"{kind}s": {key: _blob(kind, key, desired, state, options, plan) for key in desired.blobs(kind)}
+        f"{kind}s": {key: _plan_blob(kind, key, desired, state, options, plan) for key in desired.blobs(kind)}
         for kind in KINDS
     }
 
 
 def missing_externals(desired: Desired, state: State) -> Iterator[tuple[str, str, str]]:
-    """The place, kind and name of each external network, secret and config that the cluster has not shown."""
+    """Yield the place, kind and name of each external network, secret and config that the cluster has not shown."""
     for kind in ("network", *KINDS):
         entries, found = (
             (desired.networks, state.networks) if kind == "network" else (desired.blobs(kind), state.blobs[kind])
@@ -52,7 +52,7 @@ def missing_externals(desired: Desired, state: State) -> Iterator[tuple[str, str
 
 
 def describe_missing(place: str, kind: str, name: str) -> str:
-    """Return the refusal for an entry of `missing_externals`."""
+    """Return the refusal for an external object that the cluster lacks."""
     tool = "swarm" if kind == "secret" else "swarm docker"
     command = f"{tool} {kind} create " + (f"-d overlay {name}" if kind == "network" else f"{name} FILE")
     return f"{place}: {kind} {name} {_MISSING} `{command}`."
@@ -69,7 +69,7 @@ def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
                 plan.refusals.append(desired.at(short, "Mounts", text))
 
 
-def _network(entry: Json, place: str, stack_file: bool, state: State, plan: Plan) -> None:
+def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan: Plan) -> None:
     name, found = entry["name"], state.networks.get(entry["name"])
     unset = {} if stack_file else _UNSET
     params = {field.name: entry.get(field.name, unset.get(field.name)) for field in networks.FIELDS}
@@ -90,8 +90,10 @@ def _network(entry: Json, place: str, stack_file: bool, state: State, plan: Plan
         plan.warnings.append(text)
 
 
-def _unreachable_setting(mount: Json, current: Json | None, state: State) -> str:
-    """An engine uses a volume that exists as it is, whatever the mount says."""
+def _describe_ignored_setting(mount: Json, current: Json | None, state: State) -> str:
+    """Return a warning if a mount's driver, options or labels would have no effect; otherwise "".
+
+    An engine uses a volume that exists as it is, whatever the mount says."""
     name, driver = mount["source"], mount.get("driver_config") or {}
     wanted = (driver.get("name") or "local").removesuffix(":latest"), driver.get("options") or {}
     hosts = [
@@ -109,9 +111,11 @@ def _unreachable_setting(mount: Json, current: Json | None, state: State) -> str
     return f"volume {name} exists, so it keeps its old labels" if before and mount["labels"] not in before else ""
 
 
-def _blob(kind: str, key: str, desired: Desired, state: State, options: Options, plan: Plan) -> str:
-    """Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, … Stacks that give the same
-    name share the numbers, but each project has its own versions."""
+def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Options, plan: Plan) -> str:
+    """Plan a secret or config, and return its name in the cluster.
+
+    Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, … Stacks that give the same name
+    share the numbers, but each project has its own versions."""
     entry = desired.blobs(kind)[key]
     if entry["external"]:
         return str(entry["name"])
@@ -129,11 +133,14 @@ def _blob(kind: str, key: str, desired: Desired, state: State, options: Options,
     elif options.versioned and (kind, name) in state.contested_names:
         name = blobs.make_exclusive(name, state.stack)
     is_guarded = not options.allow_empty and not desired.stack_file
-    if verdict == blobs.DIFFERENT and newest and is_guarded and _empties(kind, newest, data):
-        text = f"it is empty, but {kind} {newest['Spec']['Name']} has content. Fill it, or deploy with {ALLOW_EMPTY}."
+    if verdict == blobs.DIFFERENT and newest and is_guarded and _empties_content(kind, newest, data):
+        text = (
+            f"the new content is empty, but {kind} {newest['Spec']['Name']} has content. Fill it, or deploy with "
+            f"{ALLOW_EMPTY}."
+        )
         plan.refusals.append(f"{place}: {text}")
     if kind == "secret" and not newest and is_guarded and _is_blank(data) and _was_mounted(entry["name"], state):
-        text = "it is empty, but it may have had content before its services were removed"
+        text = "the new content is empty, but the secret may have had content before its services were removed"
         plan.refusals.append(f"{place}: {text}. Fill it, or deploy with {ALLOW_EMPTY}.")
     if verdict == blobs.DIFFERENT:
         replaced = newest if newest and not options.versioned else None
@@ -150,8 +157,8 @@ def _blob(kind: str, key: str, desired: Desired, state: State, options: Options,
         plan.changes += [] if relabel in plan.changes else [relabel]  # two keys may have one name
     if verdict == blobs.UNKNOWN:
         plan.warnings.append(
-            f"{place}: secret {name} was left unchanged, so this value is ignored: a deployment cannot compare what "
-            f"others have created. To use the value, give the secret another name."
+            f"{place}: secret {name} was left unchanged, so this value is ignored: a deployment cannot compare the "
+            f"content of a secret that another tool has created. To use the value, give the secret another name."
         )
     return name
 
@@ -165,7 +172,10 @@ def _is_shared_version(kind: str, version: Json, state: State) -> bool:
 
 
 def _is_own_version(kind: str, version: Json, state: State) -> bool:
-    """One without a stack counts too, unless it is a secret of unknown content that no service of this stack uses."""
+    """Return whether a version of a secret or config belongs to this stack.
+
+    A version without a stack counts too, unless it is a secret of unknown content that no service of this stack
+    uses."""
     labels = labels_of(version)
     if NAMESPACE in labels:
         return state.is_own(version)
@@ -175,16 +185,18 @@ def _is_own_version(kind: str, version: Json, state: State) -> bool:
 
 
 def _is_blank(data: bytes) -> bool:
-    """`echo "$UNSET" > FILE` leaves a newline."""
+    """Return whether the content is empty or only whitespace. `echo "$UNSET" > FILE` leaves a newline."""
     return data == EMPTY or not data.strip()
 
 
-def _empties(kind: str, deployed: Json, data: bytes) -> bool:
+def _empties_content(kind: str, deployed: Json, data: bytes) -> bool:
     return _is_blank(data) and all(blobs.compare(kind, deployed, blank) != blobs.SAME for blank in (EMPTY, b"\n"))
 
 
 def _was_mounted(secret: str, state: State) -> bool:
-    """The history does not tell a removed secret's content, and the volumes that stay may need it."""
+    """Return whether a removed service has mounted the secret.
+
+    The history does not show a removed secret's content, and the remaining volumes may need that content."""
     mounted = (it for kept in state.departed.values() for it in kept["Blobs"] if it["Kind"] == "secret")
     return any(blobs.strip_version(it["Name"]) == secret for it in mounted)
 
@@ -199,12 +211,14 @@ def _review_env_files(desired: Desired, state: State, plan: Plan) -> None:
         for text in step.get("replaced_env_files", ())[:1] if lost else ():  # `swarm env rm` looks the same
             plan.warnings.append(
                 f"{text}, and the service loses {lost}, which the cluster does not store. If another machine's file "
-                f"has that, import it there and deploy again."
+                f"has these variables, import the file there and deploy again."
             )
 
 
 def is_backup_password(secret: str, services: Iterable[Json]) -> bool:
-    """Whether it is a version of a service's backup password. A former one may be all that opens the backups."""
+    """Return whether a secret is a version of a service's backup password.
+
+    A former version may be the only password that opens the backups."""
     used = {blobs.strip_version(labels_of(it).get(blobs.BACKUP_PASSWORD, "")) for it in services}
     return blobs.strip_version(secret) in used
 

@@ -30,7 +30,7 @@ _ONCE = 'Write restart: "no" if it should run once'
 
 
 def make_plan(desired: Desired, state: State, options: Options) -> Plan:
-    """The changes that take the cluster from `state` to `desired`."""
+    """Return the changes that take the cluster from `state` to `desired`."""
     plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
     plan.refusals += backup_plans.stack_file_refusals(desired) if desired.stack_file else []
     plan.warnings += [*guards.losses(plan), *guards.of_older_agents(state, plan)]
@@ -48,14 +48,14 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     orphans = {name: service for name, service in state.services.items() if name not in known}
     missing = {digest: build for digest, build in desired.builds.items() if digest not in state.built}
     plan.changes += [BuildImage(digest, it["tags"], it["folder"], "taken" in it) for digest, it in missing.items()]
-    ownership.review(desired, state, options, plan)
+    ownership.review_ownership(desired, state, options, plan)
     _review_builds(desired, state, options, plan)
     _review_strays(desired, state, plan)
     project_folders.review(desired, state, plan)
     merges.review(desired, state, options, plan)
     names = plan_objects(desired, state, options, plan)
     declared = {}
-    for short, given in _with_storage(desired, state, set() if options.prune else set(orphans), plan).items():
+    for short, given in _plan_storage(desired, state, set() if options.prune else set(orphans), plan).items():
         given["mounts"] = [merges.completed(short, mount, desired, state, options) for mount in given["mounts"]]
         if _keeps_its_mode(short, desired, state, plan) and (
             change := plan_service(short, given, names, desired, state)
@@ -72,7 +72,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     gaps.review(desired, state, options, plan)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
-    _tell_about_restarts(desired, state, plan)
+    _explain_restarts(desired, state, plan)
     plan.notes += public_ports.openings(state, plan)
     if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
         plan.warnings.append("all services see the aliases under links until all hosts are upgraded")
@@ -80,7 +80,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
 
 
 def labels_above_level(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """A refusal for each new label that the cluster is too old for. Its agents might store it and ignore it."""
+    """Return a refusal for each new label above the cluster's feature level. Old agents might store and ignore it."""
     refusals = []
     for short, change in plan.services.items() if state.manager else ():
         present = labels_of(state.spec(short) or {})
@@ -93,7 +93,7 @@ def labels_above_level(desired: Desired, state: State, plan: Plan) -> list[str]:
 
 
 def _review_builds(desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """A build without the files that git has not fetched must not replace one that may have them."""
+    """Refuse a build that lacks submodules or Git LFS files if it would replace a deployed image; otherwise warn."""
     for short, step in desired.steps.items():
         if not step["build"]:
             continue
@@ -106,7 +106,9 @@ def _review_builds(desired: Desired, state: State, options: Options, plan: Plan)
 
 
 def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
-    """A service that has such a path of the hosts may have data there, so it keeps the path."""
+    """Refuse a mount whose $PWD path is outside the project's folder.
+
+    A service that already mounts this host path may have data there, so it keeps the path with a warning."""
     for stray in desired.strays:
         short, source, relative = stray["service"], stray["source"], stray["relative"]
         spec = state.spec(short) or read(state.departed.get(desired.full(short)), "Spec")
@@ -128,8 +130,8 @@ def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> b
     return False
 
 
-def _with_storage(desired: Desired, state: State, untouched: set[str], plan: Plan) -> dict[str, Json]:
-    """Each service's options with its kept folders, the label for its volumes, and its fixed host."""
+def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Plan) -> dict[str, Json]:
+    """Return each service's options with its kept folders, the label for its volumes, and its fixed host."""
     whole = desired.whole or desired  # services that share a volume get one decision, whichever of them are deployed
     users = [
         storage.User.of(it, whole.full(it), whole.services[it], step, state.spec(it))
@@ -161,7 +163,7 @@ def _with_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     }
     for short, label in decision.labels.items():
         found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
-    for short, host in hosts.choose(desired, state, decision.pinned, plan).items():
+    for short, host in hosts.choose_hosts(desired, state, decision.pinned, plan).items():
         found[short]["placement"] = {
             **found[short]["placement"],
             "constraints": [storage.ON_HOST + host] if host else None,
@@ -170,7 +172,9 @@ def _with_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
 
 
 def start_order(needs: dict[str, dict[str, str]], declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
-    """A service waits for its dependencies, and for one that gives it a port or a route. If those two conflict, the
+    """Return the dependencies of each service, in the order in which the services start.
+
+    A service also waits for a service that hands a port or a route over to it. If that would make a cycle, the
     cluster's check names the port."""
     for giver, taker in itertools.permutations(declared.values(), 2):
         if giver.current and hands_over(giver.current["Spec"], giver.spec, taker.spec):
@@ -201,13 +205,16 @@ def add_services(declared: list[DeclareService], orphans: dict[str, Json], optio
     plan.changes += [it for it in removals if not it.successors]
 
 
-def _tell_about_restarts(desired: Desired, state: State, plan: Plan) -> None:
-    """Without `restart`, Compose runs a container once, and the cluster runs it again whenever it ends."""
+def _explain_restarts(desired: Desired, state: State, plan: Plan) -> None:
+    """Add the notes and warnings about services without a restart policy.
+
+    Without `restart`, Compose runs a container once, and the cluster runs it again whenever it ends."""
     unstated = {short: state.service(short) for short, it in desired.services.items() if "restart_config" not in it}
     for short, service in unstated.items():
         if service and any(read(task, "Status.State") == "complete" for task in state.tasks_of(service)):
             text = (
-                f"it has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else restart: always."
+                f"the service has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else "
+                "restart: always."
             )
             plan.warnings.append(desired.at(short, "", text))
     signs = ("publish", "healthcheck")  # of a server

@@ -16,13 +16,13 @@ DATA_LABEL = "swarm.deploy.data"
 
 
 def follows_data(spec: Json) -> bool:
-    """Whether a deployment runs this service to its end."""
+    """Return whether a deployment runs this service to its end."""
     is_active = read(spec, "Mode.Replicated.Replicas") != 0 and progress.CRON_LABEL not in labels_of(spec)
     return is_active and progress.runs_once({"Spec": spec})
 
 
-def data_label(current: Json | None, state: State) -> str:
-    """The label for the stack's present data. It changes only if a volume has new data."""
+def make_data_label(current: Json | None, state: State) -> str:
+    """Return the label for the stack's present data. It changes only if a volume has new data."""
     pairs = (entry.partition("=") for entry in labels_of(current or {}).get(DATA_LABEL, "").split(",") if entry)
     seen = {name: generation for name, _sign, generation in pairs}
     for volume in state.volumes:
@@ -34,7 +34,7 @@ def data_label(current: Json | None, state: State) -> str:
 
 
 def gets_other_volume(short: str, desired: Desired, state: State) -> bool:
-    """Whether a service that the job needs is about to mount a volume that it does not have now."""
+    """Return whether a service that the job needs is about to mount a volume that it does not have now."""
     needed = list(desired.steps[short]["after"])
     for other in needed:
         mounted = {mount.get("Source") for mount in mounts_in(state.spec(other))}

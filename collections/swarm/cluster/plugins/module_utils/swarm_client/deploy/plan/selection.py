@@ -22,10 +22,12 @@ from ..state import FILES, State, mounts_in
 
 
 def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune: bool = False) -> Desired:
-    """The part of a project that these services need; all of it without names. Raises ClientError."""
+    """Return the part of a project that these services need; all of it without names. Raises ClientError."""
     named = list(dict.fromkeys(name.replace(".", "-") for name in names))
     if named and prune:
-        raise ClientError("a deployment of named services removes none", remedy=f"use {PRUNE} without names")
+        raise ClientError(
+            "a deployment of named services cannot prune other services", remedy=f"use {PRUNE} without names"
+        )
     for name in named:
         if name in whole.inactive:
             remedy = "name one of its profiles with --profile (profiles in Ansible)"
@@ -34,13 +36,13 @@ def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune:
             raise ClientError(f"the project has no service {name!r}; it has {', '.join(whole.services)}")
     if not named or set(named) == set(whole.services):
         return whole
-    chosen = set(named) if no_deps else _reached(named, lambda short: whole.steps[short]["after"])
+    chosen = set(named) if no_deps else _collect_reachable_names(named, lambda short: whole.steps[short]["after"])
     services = {short: given for short, given in whole.services.items() if short in chosen}
-    steps = {short: _waiting_only_for(chosen, whole.steps[short]) for short in services}
+    steps = {short: _limit_dependencies(chosen, whole.steps[short]) for short in services}
     mounts = [mount for given in services.values() for mount in given["mounts"]]
     paths = {mount.get("labels", {}).get(PATH) for mount in mounts}
     joined = {network["name"] for given in services.values() for network in given["networks"]}
-    digests = _digests(whole, steps.values(), mounts)
+    digests = _collect_digests(whole, steps.values(), mounts)
     return replace(
         whole,
         whole=whole,
@@ -49,8 +51,8 @@ def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune:
         steps=steps,
         inactive=[*whole.inactive, *(short for short in whole.services if short not in chosen)],
         networks={key: entry for key, entry in whole.networks.items() if entry["name"] in joined},
-        secrets=_used(whole, "secret", services.values()),
-        configs=_used(whole, "config", services.values()),
+        secrets=_select_used_blobs(whole, "secret", services.values()),
+        configs=_select_used_blobs(whole, "config", services.values()),
         builds={digest: recipe for digest, recipe in whole.builds.items() if digest in digests},
         folders=[folder for folder in whole.folders if folder["path"] in paths],
         gaps=[gap for gap in whole.gaps if gap["service"] in chosen],
@@ -58,7 +60,7 @@ def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune:
     )
 
 
-def _reached(first: Iterable[str], following: Callable[[str], Iterable[str]]) -> set[str]:
+def _collect_reachable_names(first: Iterable[str], following: Callable[[str], Iterable[str]]) -> set[str]:
     reached, due = set(first), list(first)
     while due:
         found = set(following(due.pop())) - reached
@@ -67,22 +69,24 @@ def _reached(first: Iterable[str], following: Callable[[str], Iterable[str]]) ->
     return reached
 
 
-def _waiting_only_for(chosen: set[str], step: Step) -> Step:
+def _limit_dependencies(chosen: set[str], step: Step) -> Step:
     narrow = step.copy()
     narrow["after"] = {short: condition for short, condition in step["after"].items() if short in chosen}
     return narrow
 
 
-def _digests(whole: Desired, steps: Iterable[Step], mounts: list[Json]) -> set[str]:
-    """Those of the services' images, of their bases, and of the mounted folders."""
+def _collect_digests(whole: Desired, steps: Iterable[Step], mounts: list[Json]) -> set[str]:
+    """Return the digests of the services' images, of their base images, and of the mounted folders."""
     used = [step["build"] for step in steps]
     for mount in mounts:
         used += [mount.get("source"), mount.get("labels", {}).get(FILES)]
-    return _reached([it for it in whole.builds if it in used], lambda digest: whole.builds[digest]["bases"])
+    return _collect_reachable_names(
+        [it for it in whole.builds if it in used], lambda digest: whole.builds[digest]["bases"]
+    )
 
 
-def _used(whole: Desired, kind: str, services: Iterable[Json]) -> dict[str, Json]:
-    """The secrets or configs that these services mount, or name in a label."""
+def _select_used_blobs(whole: Desired, kind: str, services: Iterable[Json]) -> dict[str, Json]:
+    """Return the secrets or configs that these services mount, or name in a label."""
     keys: set[str] = set()
     for given in services:
         keys.update(entry["key"] for entry in given.get(f"{kind}s") or ())
@@ -92,7 +96,7 @@ def _used(whole: Desired, kind: str, services: Iterable[Json]) -> dict[str, Json
 
 
 def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """Why the named services cannot be deployed alone. Adds a note about the others."""
+    """Return the reasons why the named services cannot be deployed alone. Adds a note about the other services."""
     if desired.whole is None:
         return []
     others = [short for short in desired.whole.services if short not in desired.named]
@@ -100,37 +104,42 @@ def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     found = []
     if changed := [short for short in plan.services if short not in desired.named]:
         needed = ", ".join(changed)
-        is_new = any(not _runs(state.spec(short)) for short in changed)
-        otherwise = "" if is_new else ", or leave that as it is with --no-deps (no_deps in Ansible)"
+        is_new = any(not _has_replicas(state.spec(short)) for short in changed)
+        otherwise = "" if is_new else ", or skip dependencies with --no-deps (no_deps in Ansible)"
         found.append(f"the named services depend on {needed}, which would change too. Also name {needed}{otherwise}.")
     for short in (it for it in others if it not in desired.services):
-        reasons = _ties(short, desired.whole, state, plan)
+        reasons = _explain_ties(short, desired.whole, state, plan)
         found += [f"{reason}. Also name {short}." for reason in reasons]
-    return [*found, *_renames(desired.whole, state, plan)]
+    return [*found, *_refuse_renames(desired.whole, state, plan)]
 
 
-def _renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
-    """`start` or a rollback would bring a stopped service back beside the one that has its data now."""
+def _refuse_renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
+    """Yield a refusal for each new service that takes the data of a stopped service which the files lack.
+
+    `start` or a rollback would run the stopped service again, beside the service that has its data now."""
     known = {*whole.services, *whole.inactive}
     specs = {state.short(name): service["Spec"] for name, service in state.services.items()}
-    stopped = {short: spec for short, spec in specs.items() if short not in known and not _runs(spec)}
+    stopped = {short: spec for short, spec in specs.items() if short not in known and not _has_replicas(spec)}
     for new in (change for change in plan.services.values() if change.current is None):
         for old, spec in stopped.items():
             if source := same_data(spec, new.spec):
-                yield f"{new.short} gets {source} from {old}, which is not in the files. Deploy all, with {PRUNE}."
+                yield (
+                    f"{new.short} gets {source} from {old}, which is not in the files. Deploy all services, with "
+                    f"{PRUNE}."
+                )
 
 
-def _runs(spec: Json | None) -> bool:
+def _has_replicas(spec: Json | None) -> bool:
     return spec is not None and read(spec, "Mode.Replicated.Replicas") != 0
 
 
-def _ties(other: str, whole: Desired, state: State, plan: Plan) -> Iterator[str]:
-    """Why the plan cannot leave this service out."""
+def _explain_ties(other: str, whole: Desired, state: State, plan: Plan) -> Iterator[str]:
+    """Yield the reasons why the plan cannot leave this service out."""
     spec = state.spec(other)
     labels = labels_of(spec or {})
     new_backups = set(named_before(whole.services[other]["labels"])) - set(named_before(labels))
     for short in plan.services:
-        if other in whole.steps[short]["after"] and not _runs(spec):
+        if other in whole.steps[short]["after"] and not _has_replicas(spec):
             yield f"the tasks of {short} would wait for {other}, which does not run"
         if short in new_backups:
             yield f"the files ask for a backup of {other} before {short}, but {other} lacks that label so far"

@@ -22,24 +22,28 @@ LINKS_LABEL = "swarm.task.links"
 
 
 def plan_service(short: str, given: Json, names: Names, desired: Desired, state: State) -> DeclareService | None:
-    """The change that gives a service these options; None if it needs none."""
+    """Return the change that gives a service these options; None if it needs none."""
     name, service, current = desired.full(short), state.service(short), state.spec(short)
-    params, present = _params(short, given, names, state), labels_of(current or {})
+    params, present = _resolve_params(short, given, names, state), labels_of(current or {})
     _add_links(short, params, desired, state)
     repeat = repeat_of(service, state) if service else None
-    if reruns.follows_data(_change(name, params, current, state.images[short]).wanted):
-        if label := reruns.data_label(current, state):
+    if reruns.follows_data(_plan_spec(name, params, current, state.images[short]).wanted):
+        if label := reruns.make_data_label(current, state):
             params["labels"][reruns.DATA_LABEL] = label
         has_new_data = label != present.get(reruns.DATA_LABEL, "") or reruns.gets_other_volume(short, desired, state)
         repeat = Repeat.NEW_DATA if service and has_new_data else repeat
     # Any update runs a job again. Our own label and new credentials are no reason for that.
     is_old_job = params["mode"].endswith("-job") and service is not None and not repeat
-    if is_old_job and COMPOSE_LABEL not in present and not _change(name, params, current, state.images[short]).changed:
+    if (
+        is_old_job
+        and COMPOSE_LABEL not in present
+        and not _plan_spec(name, params, current, state.images[short]).changed
+    ):
         return None
     if state.level >= LEVEL:
         params["labels"].setdefault(COMPOSE_LABEL, "true")
     if params["mode"].endswith("-job") or read(params, "update_config.monitor") is not None:
-        return _declared(short, params, repeat, state, is_old_job)
+        return _declare_service(short, params, repeat, state, is_old_job)
     return _declare_with_monitor(short, params, repeat, state)
 
 
@@ -47,33 +51,35 @@ def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state
     """Plan a service with the default monitor period. A service that an older release has deployed gets the longer
     period with its next tasks, so that the default alone changes no service."""
     current = state.spec(short)
-    plain = _declared(short, params, repeat, state, is_old_job=False)
+    plain = _declare_service(short, params, repeat, state, is_old_job=False)
     if plain is None or progress.choose_monitor({"Spec": plain.spec}) != progress.LONG_MONITOR:
         return plain
     keeps_tasks = current is not None and predict_restart(plain) is not Restart.YES and not starts_or_stops(plain)
     if keeps_tasks and "update_config.monitor" not in plain.after:
         return plain
     config = {**(params["update_config"] or {}), "monitor": f"{progress.LONG_MONITOR // SECOND}s"}
-    return _declared(short, {**params, "update_config": config}, repeat, state, is_old_job=False)
+    return _declare_service(short, {**params, "update_config": config}, repeat, state, is_old_job=False)
 
 
 def plan_stack_service(short: str, names: Names, desired: Desired, state: State) -> DeclareService | None:
-    """The same for a service of a stack file."""
+    """Return the change for a service of a stack file; None if it needs none."""
     is_paused = read(state.service(short), "UpdateStatus.State") in PAUSED
-    params = _params(short, desired.services[short], names, state)
-    return _declared(short, params, Repeat.PAUSED if is_paused else None, state, is_old_job=False)
+    params = _resolve_params(short, desired.services[short], names, state)
+    return _declare_service(short, params, Repeat.PAUSED if is_paused else None, state, is_old_job=False)
 
 
-def _params(short: str, given: Json, names: Names, state: State) -> Json:
-    params = _with_ids(full_params(state.full(short), given, names), state)
+def _resolve_params(short: str, given: Json, names: Names, state: State) -> Json:
+    params = _resolve_ids(full_params(state.full(short), given, names), state)
     if labels_of(state.spec(short) or {}).get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
         params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
     return params
 
 
-def _declared(short: str, params: Json, repeat: Repeat | None, state: State, is_old_job: bool) -> DeclareService | None:
+def _declare_service(
+    short: str, params: Json, repeat: Repeat | None, state: State, is_old_job: bool
+) -> DeclareService | None:
     name, service, current = state.full(short), state.service(short), state.spec(short)
-    change, login = _change(name, params, current, state.images[short]), state.images[short].login
+    change, login = _plan_spec(name, params, current, state.images[short]), state.images[short].login
     if login and login != labels_of(current or {}).get(LOGIN_LABEL) and (change.changed or not is_old_job):
         change.wanted["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
     before, after = dict(change.before), dict(change.after)
@@ -84,8 +90,10 @@ def _declared(short: str, params: Json, repeat: Repeat | None, state: State, is_
     return DeclareService(short, name, change.wanted, service, before, after, repeat) if change.changed else None
 
 
-def _with_ids(params: Json, state: State) -> Json:
-    """A network that does not exist yet keeps its name. Such a secret or config gets an empty id."""
+def _resolve_ids(params: Json, state: State) -> Json:
+    """Return the options with the ids of their networks, secrets and configs.
+
+    A network that does not exist yet keeps its name. A secret or config that does not exist yet gets an empty id."""
     joined = [{**it, "name": state.networks.get(it["name"], {}).get("Id", it["name"])} for it in params["networks"]]
     found = {**params, "networks": joined}
     for option, (kind, _path, prefix) in REFERENCES.items():
@@ -97,8 +105,10 @@ def _with_ids(params: Json, state: State) -> Json:
 
 
 def _add_links(short: str, params: Json, desired: Desired, state: State) -> None:
-    """Older agents know only aliases that all services see. A service keeps such an alias while no other needs it,
-    because its removal would restart the service."""
+    """Add the label and the network aliases for `links` to a service's options.
+
+    Older agents know only aliases that all services see. A service keeps such an alias while no other needs it, because
+    its removal would restart the service."""
     links = [link for step in (desired.whole or desired).steps.values() for link in step["links"].items()]
     aliases = [alias for alias, target in links if target == short]
     if state.level >= LEVEL:
@@ -114,7 +124,7 @@ def _add_links(short: str, params: Json, desired: Desired, state: State) -> None
         ]
 
 
-def _change(name: str, params: Json, current: Json | None, image: Image) -> patch.Plan:
+def _plan_spec(name: str, params: Json, current: Json | None, image: Image) -> patch.Plan:
     old, unbuilt = read(current, IMAGE), image_name(params["image"])
     if old and all(it.startswith(BUILDS) for it in (old, image.reference or old)):  # that name is not the declared one
         params = {**params, "image": old.partition("@")[0]}
@@ -129,7 +139,7 @@ def _change(name: str, params: Json, current: Json | None, image: Image) -> patc
 
 
 def repeat_of(service: Json, state: State) -> Repeat | None:
-    """Why a service needs new tasks even with the same spec."""
+    """Return why a service needs new tasks even with the same spec."""
     if progress.CRON_LABEL in labels_of(service):
         return None
     ended = progress.ended_slots(service, state.tasks_of(service))

@@ -19,13 +19,13 @@ from .services import plan_stack_service
 
 
 def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
-    """The changes in the order in which they are sent."""
+    """Return the changes in the order in which they are sent."""
     plan, trespasses = Plan(), Plan()
     ownership.review_objects(desired, state, trespasses, Options())
     plan.warnings += [*trespasses.warnings, *trespasses.refusals]
     # As with Docker, its name alone chooses the stack.
     if "Source" in options.origin and (mismatch := repositories.mismatch(desired.name, options.origin, state.history)):
-        plan.warnings.append(f"{mismatch}. They get its services and its data.")
+        plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.")
     names = plan_objects(desired, state, options, plan)
     known = set(map(desired.full, desired.services))
     orphans = {name: service for name, service in state.services.items() if name not in known}

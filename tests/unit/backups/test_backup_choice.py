@@ -53,7 +53,7 @@ def test_a_time_includes_its_last_second_and_its_text_means_the_same(term, until
 
 @pytest.mark.parametrize("term", ["yesterdy", " ", "utc", "2 hours", "14:00", "2026-02-30", "9" * 30 + " days ago"])
 def test_a_typo_or_the_future_chooses_nothing(term):
-    with pytest.raises(ValueError, match=r"names no backup|cannot be the time"):
+    with pytest.raises(ValueError, match=r"does not identify a backup|cannot be the time"):
         read_time(term, NOW)
 
 
@@ -63,7 +63,7 @@ def test_a_time_takes_the_newest_backup_up_to_it_and_never_a_later_one():
     assert told == ["The newest backup up to 2020-01-08 23:59:59 +01:00 is db05 of 2020-01-05 04:00:04 +01:00."]
     with pytest.raises(ClientError, match=r"oldest.*2020-01-03"):
         backups.choose("2020-01-02", ignore)
-    with pytest.raises(ClientError, match='an age ends in "ago"'):
+    with pytest.raises(ClientError, match="2 hours ago"):
         backups.choose("2d", ignore)
 
 

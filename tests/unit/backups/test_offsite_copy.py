@@ -109,7 +109,7 @@ async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bu
     assert bench.state(STATE) is None
 
     said = await site.set(address, s3.KEYS)
-    assert address in said and "Not covered: wal: it has no backups" in said and "is in step" in said
+    assert address in said and "Not covered: wal: it has no backups" in said and "is up to date" in said
     assert "not protected against stolen keys: the bucket has no versioning" in said
     assert site.password().decode() not in said and s3.SECRET_KEY not in said
     assert (tmp_path / "swarm-state-cluster.key").stat().st_mode & 0o777 == 0o600
@@ -155,7 +155,7 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     await site.settle()
     assert sorted((tmp_path / "far").rglob("*")) == before
 
-    assert "is in step" in await site.run("resume")
+    assert "is up to date" in await site.run("resume")
     await site.back_up("later")
     await site.copied()
     assert (numbers(bench), numbers(bench, STATE), site.problem()) == ([3, 1], [2, 1], "")
@@ -210,7 +210,7 @@ async def test_losses_on_the_server_are_mended_or_named(site, bench, server, tmp
     with pytest.raises(ClientError, match="swarm offsite sync --init"):
         await site.run("sync")
     assert (site.status()["db"].last, far.exists()) == (None, False)
-    assert "is in step" in await site.run("sync", "--init")
+    assert "is up to date" in await site.run("sync", "--init")
     assert (numbers(bench), site.problem()) == ([1], "")
 
 

@@ -181,5 +181,5 @@ async def test_with_append_only_keys_the_backups_expire_from_elsewhere(site, ben
         await plain_restic(
             f"{bucket.address}/{STATE}", *shlex.split(command), "-p", site.folder / "swarm-state-cluster.key"
         )
-    assert "is in step" in await site.run("sync")
+    assert "is up to date" in await site.run("sync")
     assert numbers(bench) == [2]

@@ -24,7 +24,8 @@ from tests.support.clusterkit import with_agents
 from tests.support.labkit import ROOT, Lab
 
 from . import cases, report, systems, traffic
-from .turns import Turns, comes_to_rest
+from .rest import comes_to_rest
+from .turns import Turns
 
 PAGE = ROOT / "docs" / "benchmarks" / "docker-swarm.md"
 RAW = ROOT / ".cache" / "bench.json"

@@ -16,6 +16,7 @@ from tests.support.apiclient import Api, ApiError, Unanswered
 from . import rate
 from .accidents import agent_start, crash, cut_link, lost_host, lost_leader
 from .report import ENGINES_ALONE
+from .rest import comes_to_rest
 from .services import IMAGE, Record, change, drop_network, now, remove, runs, spec, tasks
 from .systems import OURS, Stage, until
 from .updates import updates
@@ -135,6 +136,7 @@ async def engines_alone(stage: Stage, record: Record, count: int) -> None:
         await engine.delete(f"/containers/alone{number}?v=1")  # with its volume, like a task
 
     engines = list(stage.engines.values())
+    await comes_to_rest()  # a system still works after the containers of its tasks are gone
     started = now()
     await asyncio.gather(*(run(engines[number % len(engines)], number) for number in range(count)))
     record(f"{count} containers by the {ENGINES_ALONE}, running", now() - started)

@@ -7,19 +7,13 @@ on working after its case has ended: it removes networks, forgets tasks or start
 
 from __future__ import annotations
 
-import asyncio
-import os
 from collections import Counter
 from collections.abc import Sequence
-from pathlib import Path
 
 from .cases import Case, attempt
 from .report import Figures
+from .rest import comes_to_rest
 from .systems import Stage
-
-AT_REST = 0.25  # busy cores; six idle hosts need less than half of this
-LOOK = 0.5  # seconds over which the busy cores are counted
-PATIENCE = 20  # looks before a run starts on a busy machine
 
 
 class Turns:
@@ -42,19 +36,3 @@ class Turns:
             self._figures.extend(turn)
         else:
             self.failed.append(case.__name__)
-
-
-async def comes_to_rest() -> bool:
-    """Wait until the machine is at rest. False if it stays busy."""
-    for _ in range(PATIENCE):
-        before = busy_seconds()
-        await asyncio.sleep(LOOK)
-        if busy_seconds() - before < AT_REST * LOOK:
-            return True
-    return False
-
-
-def busy_seconds() -> float:
-    """How long all cores together have worked, or waited for the disk."""
-    user, nice, system, _idle, disk, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
-    return (user + nice + system + disk + irq + softirq) / os.sysconf("SC_CLK_TCK")

@@ -64,6 +64,8 @@ async def serve_forwarded(manager: ManagerRole, data: bytes, via: str) -> bytes:
     """Carry out an API request that another manager (`via`) forwards to this one."""
     request = msgspec.msgpack.decode(data, type=Request)
     response = await handle(manager, request)
+    if manager.is_leader:
+        manager.raft.announce_commit()  # the client's next request goes to that follower
     audit.record(request.method, request.path, request.caller, status=response.status, body=request.body, via=via)
     return msgspec.msgpack.encode(response)
 

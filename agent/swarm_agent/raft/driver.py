@@ -23,13 +23,14 @@ from typing import Any, Protocol, TypeVar
 from swarm_agent import background
 from swarm_agent.model.errors import NoLeader
 
+from .commit_notices import CommitNotices
 from .core import RaftCore
 from .errors import FatalError, InvariantBroken, LeadershipLost, NotLeader, Stopped
 from .files import OsFiles
 from .leader import Leadership
 from .log import RaftLog, entry_size
 from .members import MemberChanges
-from .messages import NOBODY, EntryKind, LogEntry, Message, RaftMembership, decode_message, encode_message
+from .messages import NOBODY, Append, EntryKind, LogEntry, Message, RaftMembership, decode_message, encode_message
 from .ready import Ready
 from .settings import RaftSettings, Status
 from .snapshotting import SnapshotWork
@@ -69,6 +70,7 @@ class RaftNode:
         self.disk = self.WORKER("raft-disk")  # writes the log, in order
         self.files = self.WORKER("raft-snapshots")  # for snapshots, which can take long: the log does not wait for them
         self._writer = Writer(self.disk, self.storage, lambda readys: self.input(self._written, readys), self._die)
+        self._notices = CommitNotices(self._transmit)
         self._tasks: set[asyncio.Task[Any]] = set()
         self.stopping = False  # also set after a failure
         self._pumping = False
@@ -303,8 +305,28 @@ class RaftNode:
 
     def send(self, message: Message) -> None:
         """Send a message, unless the node has stopped or failed. Its tasks may still call this after that."""
+        if self._is_commit_notice(message):
+            self._notices.hold(message)
+        else:
+            self._notices.send(message)
+
+    def announce_commit(self) -> None:
+        """Tell the followers now what is committed (commit_notices.py)."""
+        self._notices.release_all()
+
+    def _transmit(self, message: Message) -> None:
         if not self.stopping:
             self._transport.send(message.to, encode_message(message))
+
+    def _is_commit_notice(self, message: Message) -> bool:
+        """Whether a message only tells a voter that a write has just been committed.
+
+        The commit of a membership change must not wait, because it may close the connection.
+        """
+        if not isinstance(message, Append) or message.entries or message.prev_index != message.commit:
+            return False
+        is_write = message.commit in self._proposals and message.commit > self.core.log.membership_index
+        return is_write and self.core.leadership is not None and message.to in self.membership.voters
 
     def _pump(self) -> None:
         """Process all Readys. A nested call from a callback returns at once and leaves the work to the outer call.

@@ -9,6 +9,7 @@ import pytest
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.raft import commit_notices
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.errors import ChangeRefused, LeadershipLost, NotLeader
 from swarm_agent.raft.files import OsFiles
@@ -253,3 +254,40 @@ async def test_garbage_from_the_network_is_dropped(cluster):
         first.deliver(data, 2)
     await cluster.create(1, "web")
     assert first.error is None
+
+
+async def start_without_timers(cluster, monkeypatch):
+    """Start three members that send neither heartbeats nor late commit notices. Return the leader."""
+    cluster.settings = PATIENT
+    leader = await three(cluster)
+    await until(lambda: all(node.status().applied == leader.status().last for node in cluster.nodes.values()))
+    monkeypatch.setattr(leader.core, "tick", lambda: None)
+    monkeypatch.setattr(commit_notices, "DELAY", 3600)
+    return leader
+
+
+async def test_consecutive_writes_cost_one_message_for_each_follower(cluster, monkeypatch):
+    await start_without_timers(cluster, monkeypatch)
+    await cluster.create(1, "first")
+    senders, send = [], Link.send
+    monkeypatch.setattr(Link, "send", lambda link, *message: (senders.append(link.sender), send(link, *message)))
+    for number in range(10):
+        await cluster.create(1, f"web{number}")
+    assert senders.count(1) == 2 * 10
+
+
+async def test_a_followers_read_does_not_wait_for_the_commit_notice(cluster, monkeypatch):
+    await start_without_timers(cluster, monkeypatch)
+    for member in (2, 3):
+        await cluster.create(1, f"web{member}")
+        assert (await cluster.stores[member].read()).get(Service, f"web{member}")
+
+
+async def test_followers_apply_the_last_write_on_request_or_after_the_delay(cluster, monkeypatch):
+    leader = await start_without_timers(cluster, monkeypatch)
+    await cluster.create(1, "web")
+    leader.announce_commit()
+    await until(lambda: cluster.names(2) == cluster.names(3) == ["web"])
+    monkeypatch.setattr(commit_notices, "DELAY", 0.001)
+    await cluster.create(1, "db")
+    await until(lambda: cluster.names(2) == cluster.names(3) == ["web", "db"])

@@ -43,6 +43,8 @@ async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
 
     (Not asyncio.wait_for: in Python 3.11 it can swallow a cancellation, bpo-37658.)
     """
+    if seconds is None:
+        return await event.wait()
     try:
         async with asyncio.timeout(seconds):
             return await event.wait()

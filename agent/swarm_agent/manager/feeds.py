@@ -31,7 +31,10 @@ class Feed:
     matters: Callable[[Reader, Change], bool] = lambda view, change: True
 
     def is_affected_by(self, view: Reader, changes: list[Change]) -> bool:
-        return any(it.kind is FeatureLevel or (it.kind in self.kinds and self.matters(view, it)) for it in changes)
+        for change in changes:
+            if change.kind is FeatureLevel or (change.kind in self.kinds and self.matters(view, change)):
+                return True
+        return False
 
 
 class HostReports:

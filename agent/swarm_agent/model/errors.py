@@ -7,12 +7,16 @@ Only the answer has it: `str(error)` goes into problems and logs without. The st
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from functools import wraps
+from typing import ParamSpec, TypeVar
 
 import msgspec
 
 from swarm_client.rules.remedies import DISASTERS_PAGE
+
+P = ParamSpec("P")
+R = TypeVar("R")
 
 WAY_TO_QUORUM = f"If half of the managers or more are lost for good, run `swarm recover`; see {DISASTERS_PAGE}."
 
@@ -53,14 +57,32 @@ class ClusterError(Exception):
         return body
 
 
-@contextmanager
-def concerning(part: str) -> Iterator[None]:
-    """Name the field that the errors of a block or function are about. The innermost name counts."""
-    try:
-        yield
-    except ClusterError as error:
-        error.part = error.part or part
-        raise
+class concerning:
+    """Name the field that the errors of a block or function are about. The innermost name counts.
+
+    Each write of a service passes many of these, and `contextlib.contextmanager` costs ten calls for each.
+    """
+
+    def __init__(self, part: str) -> None:
+        self._part = part
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, ClusterError):
+            error.part = error.part or self._part
+
+    def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+        @wraps(function)
+        def call(*arguments: P.args, **options: P.kwargs) -> R:
+            try:
+                return function(*arguments, **options)
+            except ClusterError as error:
+                error.part = error.part or self._part
+                raise
+
+        return call
 
 
 class _RpcError(ClusterError):

@@ -8,7 +8,7 @@ Limits apply to requests, never to stored objects. An object above a limit may c
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 import msgspec
@@ -186,24 +186,31 @@ def _excesses(spec: msgspec.Struct) -> dict[tuple[Path, Limit], int]:
         spec = msgspec.structs.replace(spec, data="")  # measured after decoding
     whole = SERVICE_SIZE if isinstance(spec, ServiceSpec) else SPEC_SIZE
     found: dict[tuple[Path, Limit], int] = {}
-    for path, limit, amount in (*_amounts(spec, (), None), ((), whole, len(encode_stored(spec)))):
-        if amount > max(limit.most, found.get((path, limit), 0)):
-            found[path, limit] = amount
+    _collect_excesses(spec, (), None, found)
+    if (size := len(encode_stored(spec))) > whole.most:
+        found[(), whole] = size
     return found
 
 
-def _amounts(value: object, path: Path, limit: Limit | None) -> Iterator[tuple[Path, Limit, int]]:
-    """Measure the value and all that it holds. `limit`: the value's own limit, if it has one."""
+def _collect_excesses(value: object, path: Path, limit: Limit | None, found: dict[tuple[Path, Limit], int]) -> None:
+    """Add the excesses of the value and of all that it holds to `found`. `limit`: the value's own, if it has one."""
+    if isinstance(value, msgspec.Struct):
+        by_field = {} if isinstance(value, IPAMOptions) else _BY_FIELD  # its `configs` are subnets
+        for name, part in zip(value.__struct_fields__, msgspec.structs.astuple(value), strict=True):
+            if part:
+                _collect_excesses(part, (*path, name), by_field.get(name), found)
+        return
+    items: Iterable[object] = ()
     if isinstance(value, str):
-        yield path, limit or TEXT, len(value)
+        limit, amount = limit or TEXT, len(value)
     elif isinstance(value, int):
-        yield path, limit or NUMBER, value
+        limit, amount = limit or NUMBER, value
     elif isinstance(value, list | dict):
-        yield path, limit or ENTRIES, len(value)
-        for item in (*value, *value.values()) if isinstance(value, dict) else value:
-            yield from _amounts(item, path, None)
-    elif isinstance(value, msgspec.Struct):
-        for name in value.__struct_fields__:
-            if part := getattr(value, name):
-                own = None if isinstance(value, IPAMOptions) else _BY_FIELD.get(name)  # its `configs` are subnets
-                yield from _amounts(part, (*path, name), own)
+        limit, amount = limit or ENTRIES, len(value)
+        items = (*value, *value.values()) if isinstance(value, dict) else value
+    else:
+        return
+    if amount > limit.most:
+        found[path, limit] = max(amount, found.get((path, limit), 0))
+    for item in items:
+        _collect_excesses(item, path, None, found)

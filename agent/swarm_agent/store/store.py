@@ -74,6 +74,7 @@ class Store:
         self.proposer = proposer
         self._clock = clock
         self._tables = Tables()
+        self._view: View | None = None  # the current one; it is dropped before the tables change
         self._queue: deque[tuple[Callable[[Tx], Any], asyncio.Future[Any]]] = deque()
         self._pump: asyncio.Task[None] | None = None
         self._subscribers: Listeners[list[Change]] = Listeners("store changes")
@@ -86,7 +87,9 @@ class Store:
 
     def view(self) -> View:
         """The state at the last entry that this member applied. The call is cheap, but may lag behind the leader."""
-        return self._tables.view()
+        if self._view is None:
+            self._view = self._tables.view()
+        return self._view
 
     def counts(self) -> dict[str, int]:
         return {kind.KIND: len(table.objects) for kind, table in self._tables.tables.items() if KINDS[kind].listed}
@@ -108,7 +111,7 @@ class Store:
             await self._proposer.barrier()
         finally:
             self.read_times.observe(time.monotonic() - began)
-        return self._tables.view()
+        return self.view()
 
     def encoded(self, obj: Any) -> bytes:
         """The object's API JSON. It is cached per stored object, so listing many objects only joins bytes."""
@@ -263,6 +266,7 @@ class Store:
             )
             self._skipped += 1
             return
+        self._view = None
         self._subscribers.notify(self._tables.apply(index, entry.objects(index, tasks)))
 
     def snapshot(self) -> Iterator[bytes]:
@@ -277,6 +281,7 @@ class Store:
     def install(self, tables: Tables) -> None:
         """Replace the current state with a loaded one. Subscribers receive the differences as changes."""
         old, self._tables = self._tables, tables
+        self._view = None
         changes = []
         for kind, table in tables.tables.items():
             before = old.tables[kind].objects

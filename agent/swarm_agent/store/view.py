@@ -81,8 +81,8 @@ class Tables:
         if isinstance(removed, Task):
             owners = [removed.service_id, removed.node_id, *(each.network.id for each in removed.networks_attachments)]
         for owner in owners:
-            if not any(owner in table.objects for table in self.tables.values()):
-                self.parts.by_owner.pop(owner, None)
+            if owner in self.parts.by_owner and not any(owner in table.objects for table in self.tables.values()):
+                del self.parts.by_owner[owner]
 
 
 class Reader:
@@ -107,6 +107,14 @@ class Reader:
         over = self.overlay.get(kind)
         return [obj for obj in {**objects, **over}.values() if obj is not None] if over else list(objects.values())
 
+    def count(self, kind: Kind) -> int:
+        """Count the objects of a kind without listing them."""
+        objects = self._tables.tables[kind].objects
+        total = len(objects)
+        for id_, obj in self.overlay.get(kind, {}).items():
+            total += (obj is not None) - (id_ in objects)
+        return total
+
     def cluster(self) -> Cluster | None:
         """The cluster object; None until the first manager has stored it."""
         return next(iter(self.all(Cluster)), None)
@@ -119,6 +127,8 @@ class Reader:
             raise TypeError(f"{kind.__name__} has no index {name!r}; it has {', '.join(indexes) or 'none'}")
         table, over = self._tables.tables[kind], self.overlay.get(kind, {})
         found = [table.objects[id_] for id_ in table.indexes[name].get(key, ()) if id_ not in over]
+        if not over:
+            return found
         return found + [obj for obj in over.values() if obj is not None and key in indexes[name](obj)]
 
     def by_name(self, kind: type[T], name: str) -> T | None:

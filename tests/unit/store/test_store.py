@@ -418,3 +418,18 @@ async def test_one_object_beyond_the_limit_is_refused_and_nothing_is_lost(store)
         await store.update(lambda tx: tx.create(replace(service("big"), id="i" * (MAX_ENTRY + 1))))
     await store.update(lambda tx: tx.create(service("small")))
     assert [each.spec.name for each in store.view().all(Service)] == ["small"]
+
+
+async def test_a_count_includes_the_transactions_own_writes_and_no_later_ones(store):
+    await store.update(lambda tx: [tx.create(service(name)) for name in "abc"])
+    before = store.view()
+
+    def change(tx):
+        tx.update(tx.get(Service, "id-a"))
+        tx.create(service("d"))
+        tx.create(service("e"))
+        for name in "bce":
+            tx.delete(Service, f"id-{name}")
+        return tx.count(Service)
+
+    assert (await store.update(change), before.count(Service), store.view().count(Service)) == (2, 3, 2)

@@ -18,12 +18,12 @@ _BY_KIND: dict[type[Stored], limits.Limit] = {
 
 def check_room(view: Reader, kind: type[Stored]) -> None:
     """Raise InvalidArgument if the cluster may not have one more object of this kind."""
-    _check(view, _BY_KIND[kind], len(view.all(kind)) + 1)
+    _check(view, _BY_KIND[kind], view.count(kind) + 1)
 
 
 def check_tasks(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Raise InvalidArgument if the spec adds tasks beyond the limit. `stored`: the spec that it replaces."""
-    nodes = len(view.all(Node))
+    nodes = view.count(Node)
     added = _tasks(spec, nodes) - (_tasks(stored, nodes) if stored is not None else 0)
     if added > 0:
         _check(view, limits.TASKS, added + sum([_tasks(service.spec, nodes) for service in view.all(Service)]))

@@ -83,10 +83,17 @@ async def _best_base(context: LocalContext, stack: str, diff_ids: Sequence[str],
     running = sorted(used_by(view, [stack]))
 
     async def bases(references: Sequence[str], engine: EngineHttp) -> list[_BaseImage]:
-        found = filter(None, [await find(engine, reference) for reference in references])
-        return [_BaseImage(info.shared_layers(diff_ids), info.id) for info in found]
+        found = []
+        for reference in references:
+            if info := await find(engine, reference):
+                found.append(_BaseImage(info.shared_layers(diff_ids), info.id))
+                if found[-1].shared == len(diff_ids):
+                    break
+        return found
 
     candidates = [_BaseImage(), *await bases([*named, *running], context.engine)]
+    if candidates[-1].shared == len(diff_ids):
+        return candidates[-1]
     others = [node for node in view.all(Node) if node.id != context.node.node_id]
     for node, answer in zip(others, await query_engines(context, others, partial(bases, running)), strict=True):
         candidates += [] if isinstance(answer, str) else [it._replace(node_id=node.id) for it in answer]

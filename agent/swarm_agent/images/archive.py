@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import http.client
+import logging
 import posixpath
 import tarfile
 from collections.abc import Iterable, Iterator, Sequence
@@ -21,9 +22,13 @@ import msgspec
 from swarm_agent.engine import EngineRefusal, refusal
 from swarm_agent.unix_http import UnixConnection
 
+from .containerd_store import find_blobs
 from .contents import MAX_DOCUMENT, Contents, Layer, digest_of, file_name, proof
-from .layers import CHUNK, LayerFile, StoredLayer, find_layers
+from .layers import CHUNK, LayerFile, ReadableLayer, find_layers
+from .manifests import PLAIN, add_manifest
 from .references import ImageInfo, full_name
+
+log = logging.getLogger(__name__)
 
 TIMEOUT = 600.0
 """Seconds to wait for the engine, which writes a whole image to disk before it responds."""
@@ -39,14 +44,34 @@ class EngineArchive:
     # By id. An image's layers never change, and the containerd store needs some 50 ms to inspect one.
     _inspected: dict[str, ImageInfo] = field(default_factory=dict, init=False, compare=False)
 
-    def layers(self, image: str, folder: Path) -> tuple[Contents, Sequence[LayerFile | StoredLayer]]:
-        """The image's contents and layers. Reads a classic image store directly; otherwise saves the layers as files in
-        `folder`."""
-        try:
-            return find_layers(self.folder(), image)
-        except (OSError, ValueError):
-            contents = self._save(image, folder)
-            return contents, [LayerFile(folder, layer, layer.size) for layer in contents.layers]
+    def layers(self, image: str, folder: Path) -> tuple[Contents, Sequence[ReadableLayer]]:
+        """Return the image's contents and layers. If the engine's store is unreadable, save the layers in `folder`."""
+        if stored := self.find_in_store(image):
+            return stored
+        log.info("cannot read image %s directly from the engine's store; using docker save, which is slower", image)
+        contents = self._save(image, folder)
+        return contents, [LayerFile(folder, layer, layer.size) for layer in contents.layers]
+
+    def find_in_store(self, image: str) -> tuple[Contents, Sequence[ReadableLayer]] | None:
+        """Return the image's contents and layers without reading a layer, or None if that needs `docker save`."""
+        data_root = self.folder()
+        with contextlib.suppress(OSError, ValueError):
+            return find_layers(data_root, image)
+        # Other programs may share containerd's store, so the engine must confirm that it has this image.
+        return find_blobs(data_root, self._inspect_image(image))
+
+    def adapt_to_store(self, contents: Contents, omitted: int, data_root: Path) -> Contents:
+        """Return the contents to load without the lowest `omitted` layers, which `present` has found. A containerd
+        store needs a manifest for that, and an image from a classic store has none."""
+        if omitted and len(contents.documents) == 1:
+            diff_ids = contents.diff_ids
+            for base in list(self._inspected.values()):
+                if base.shared_layers(diff_ids) >= omitted and (stored := find_blobs(data_root, base)):
+                    return add_manifest(contents.configuration, stored[0], omitted, contents.layers[omitted:], PLAIN)
+        return contents
+
+    def _inspect_image(self, image: str) -> ImageInfo:
+        return msgspec.convert(self._json(f"/images/{image}/json"), ImageInfo)
 
     def _save(self, image: str, folder: Path) -> Contents:
         with self._request("GET", f"/images/{image}/get") as reply:
@@ -69,8 +94,7 @@ class EngineArchive:
         inspected = {}
         for image in (entry["Id"] for entry in self._json("/images/json")):
             with contextlib.suppress(EngineRefusal):  # it was removed meanwhile
-                known = self._inspected.get(image)
-                inspected[image] = known or msgspec.convert(self._json(f"/images/{image}/json"), ImageInfo)
+                inspected[image] = self._inspected.get(image) or self._inspect_image(image)
         self._inspected.clear()
         self._inspected.update(inspected)
         return max((info.shared_layers(diff_ids) for info in inspected.values()), default=0)

@@ -23,7 +23,7 @@ from swarm_agent.transfers.tickets import SourceError
 from .archive import TIMEOUT, EngineArchive
 from .contents import Contents
 from .exchange import LayerRequest
-from .layers import LayerFile, StoredLayer
+from .layers import LayerFile, ReadableLayer
 from .spares import OwnLayers, Spares
 
 TTL = 120.0
@@ -39,13 +39,13 @@ class CachedImage:
     def __init__(self, parent: Path, *, arriving: bool) -> None:
         self.folder = Path(tempfile.mkdtemp(dir=parent))
         self.contents = Contents([], [])
-        self.files: dict[str, LayerFile | StoredLayer] = {}
+        self.files: dict[str, ReadableLayer] = {}
         self.error = ""
         self.arriving = arriving  # this host's engine still needs the files
         self.used = time.monotonic()
         self.ready = threading.Event()
 
-    def fill(self, contents: Contents, files: Iterable[LayerFile | StoredLayer]) -> None:
+    def fill(self, contents: Contents, files: Iterable[ReadableLayer]) -> None:
         """Set the contents and mark the entry as ready. The files may still be empty."""
         self.contents, self.files = contents, {file.layer.digest: file for file in files}
         self.ready.set()
@@ -154,20 +154,25 @@ class LayerCache:
         file = entry.files.get(request.digest)
         if file is None:
             if not entry.arriving:
-                self.drop(request.ticket.subject)  # at the next request the engine saves all layers
+                self.drop(request.ticket.subject)  # the next request finds all layers in the engine
             raise SourceError(f"it has no copy of layer {request.digest} yet")
         if not 0 <= request.offset <= file.layer.size:
             raise SourceError(f"layer {request.digest} has {file.layer.size} bytes")
         if not self._uploads.acquire(blocking=False):
             raise SourceError("it is busy with other hosts")
         try:
-            send(file.layer.size - request.offset, _refreshing(entry, file.read(request.offset)))
+            send(file.layer.size - request.offset, self._read_layer(request, entry))
         finally:
             self._uploads.release()
 
-
-def _refreshing(entry: CachedImage, chunks: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the chunks and refresh the entry's time of last use with each one."""
-    for chunk in chunks:
-        entry.used = time.monotonic()
-        yield chunk
+    def _read_layer(self, request: LayerRequest, entry: CachedImage) -> Iterator[bytes]:
+        """Yield the requested chunks, and refresh the entry's time of last use with each one. Raises OSError."""
+        try:
+            for chunk in entry.files[request.digest].read(request.offset):
+                entry.used = time.monotonic()
+                yield chunk
+        except OSError:
+            # The engine may have removed the image. The next request then finds the spare copy, and vice versa.
+            if not entry.arriving and self._entries.get(request.ticket.subject) is entry:
+                self.drop(request.ticket.subject)
+            raise

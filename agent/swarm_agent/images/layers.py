@@ -1,4 +1,4 @@
-"""Layers on this host's disk, in two forms.
+"""Layers on this host's disk, in two forms. containerd_store.py has a third.
 
 A `LayerFile` is a temporary file. Threads can read it while another thread still writes it.
 
@@ -20,8 +20,9 @@ import socket
 import threading
 import zlib
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
-from typing import IO
+from typing import IO, Protocol
 
 import msgspec
 
@@ -32,6 +33,14 @@ READ_TIMEOUT = 60.0
 """Seconds that a reader waits for the next bytes of an incoming layer."""
 
 _FILE = 1  # type of an entry whose bytes are those of a file
+
+
+class ReadableLayer(Protocol):
+    """A layer on this host, in any form."""
+
+    layer: Layer
+
+    def read(self, offset: int = 0) -> Iterator[bytes]: ...
 
 
 class LayerFile:
@@ -156,6 +165,13 @@ class StoredLayer:
             os.close(found)
 
 
+@lru_cache(maxsize=1024)
+def _open_stored_layer(record: Path, files: Path, digest: str) -> StoredLayer:
+    """Measure a layer only once, because its record has two lines for each file. A layer never changes, and gets a new
+    folder `files` if the engine stores it again."""
+    return StoredLayer(record, files, digest)
+
+
 def find_layers(root: Path, image: str) -> tuple[Contents, list[StoredLayer]]:
     """Find the contents and layers of an image by id. `root` is the engine's data folder. Raises OSError or ValueError
     if the image is not in a classic store."""
@@ -167,5 +183,5 @@ def find_layers(root: Path, image: str) -> tuple[Contents, list[StoredLayer]]:
         chain = digest_of(f"{chain} {diff_id}".encode()) if chain else diff_id
         folder = store / "layerdb" / "sha256" / file_name(chain)
         files = root / "overlay2" / (folder / "cache-id").read_text() / "diff"
-        layers.append(StoredLayer(folder / "tar-split.json.gz", files, diff_id))
+        layers.append(_open_stored_layer(folder / "tar-split.json.gz", files, diff_id))
     return Contents([configuration], [one.layer for one in layers]), layers

@@ -82,10 +82,12 @@ class Receiver:
             raise ImageUnavailable(f"the cluster's copy is for {contents.architecture}, and this host is {own}")
         self._omitted = self.engine.present(contents.diff_ids) if self._may_omit else 0
         wanted = list(dict.fromkeys(contents.layers[self._omitted :]))
-        check_space(sum(layer.size for layer in wanted), self._entry.folder.parent, self.engine.folder())
+        data_root = self.engine.folder()
+        check_space(sum(layer.size for layer in wanted), self._entry.folder.parent, data_root)
         files = [LayerFile(self._entry.folder, layer) for layer in wanted]
         self._entry.fill(contents, files)
-        archive = list(pack(contents, self.tag, files))
+        loadable = self.engine.adapt_to_store(contents, self._omitted, data_root)
+        archive = list(pack(loadable, self.tag, files))
         self._loaded = in_thread(lambda: self.engine.load(archive))
         return files
 

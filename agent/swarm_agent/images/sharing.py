@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import platform
 import tempfile
 import time
@@ -38,7 +39,7 @@ from .exchange import ImageUnavailable
 from .platforms import can_run, may_be_content
 from .receiving import Receiver
 from .references import ImageInfo, digest_in, find, name_for
-from .spares import OwnLayers, Spares, SpareWriter
+from .spares import CopyTooLarge, OwnLayers, Spares, SpareWriter
 
 log = logging.getLogger(__name__)
 
@@ -198,14 +199,18 @@ class ImageSharing:
         self.doubts_spares = True
         return False
 
-    async def make_spare(self, image: str, reference: str) -> None:
-        """Store an image from this host's engine, or else from other hosts. Raises EngineError, OSError."""
+    async def await_download(self, image: str) -> None:
+        """Wait until no task downloads the image with this id."""
         async with self._locks.setdefault(image, asyncio.Lock()):
-            pass  # a task's download ends first, so that the image crosses the network once
-        writer, own = SpareWriter(self.spares, image), ""
+            pass
+
+    async def make_spare(self, image: str, reference: str, limit: float = math.inf) -> None:
+        """Store an image from this host's engine, or else from other hosts. Raises EngineError and OSError, and
+        CopyTooLarge if that would copy more than `limit` bytes."""
+        writer, own = SpareWriter(self.spares, image, limit), ""
         try:
-            if await find(self.engine, image) is not None:
-                return await asyncio.wrap_future(in_thread(partial(self._export, image, writer)))
+            if (info := await find(self.engine, image)) is not None:
+                return await asyncio.wrap_future(in_thread(partial(self._export, image, info.size, writer)))
         except ImageUnavailable:
             raise
         except (EngineError, OSError, SourceError) as failure:
@@ -216,8 +221,13 @@ class ImageSharing:
         except ImageUnavailable as failure:
             raise ImageUnavailable(f"{own}{failure}") from failure
 
-    def _export(self, image: str, writer: SpareWriter) -> None:
-        """Runs in a thread. The containerd store saves all layers each time, so those of a transfer come first."""
+    def _export(self, image: str, size: int, writer: SpareWriter) -> None:
+        """Copy from the engine's store, else from a recent transfer, else with `docker save`. Runs in a thread."""
+        if stored := self._archive.find_in_store(image):
+            writer.download(OwnLayers(*stored), "this host")
+            return
+        if size > writer.limit:  # `docker save` copies all layers
+            raise CopyTooLarge
         if cached := self._cache.exported(image):
             with suppress(OSError, SourceError):  # the cache may remove them meanwhile
                 writer.download(cached, "this host")

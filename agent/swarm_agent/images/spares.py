@@ -12,7 +12,9 @@ import hashlib
 import logging
 import os
 import shutil
+import threading
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 
 import msgspec
@@ -25,17 +27,21 @@ from swarm_client.rules.words import size_text
 from .contents import Contents, Layer, check, file_name
 from .disks import room_of
 from .exchange import ImageUnavailable, LayerSource, contents_from
-from .layers import LayerFile, StoredLayer
+from .layers import LayerFile, ReadableLayer
 
 log = logging.getLogger(__name__)
 
 CONTENTS = "contents.json"
 
 
+class CopyTooLarge(Exception):
+    """Making the spare would copy more bytes than the caller has allowed."""
+
+
 class OwnLayers:
     """An image on this host as a `LayerSource`."""
 
-    def __init__(self, contents: Contents, files: Iterable[LayerFile | StoredLayer]) -> None:
+    def __init__(self, contents: Contents, files: Iterable[ReadableLayer]) -> None:
         self._contents = contents
         self._files = {file.layer.digest: file for file in files}
 
@@ -50,10 +56,12 @@ class OwnLayers:
 
 
 class Spares:
-    """The spares below `folder`, by image id. The methods raise OSError."""
+    """The spares below `folder`, by image id. Several threads may call the methods, which raise OSError."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
+        self._lock = threading.Lock()  # so that no layer is linked while it is removed, and no space is reserved twice
+        self._reserved: dict[str, list[LayerFile]] = {}  # by image: the files that its writer fills
 
     def place(self, image: str) -> Path:
         return self.folder / file_name(image)
@@ -83,24 +91,57 @@ class Spares:
     def reuse(self, image: str, layer: Layer) -> bool:
         """Link the layer from another spare, if one has it."""
         name = file_name(layer.digest)
-        for path in self.folder.glob(f"*/{name}"):
-            if (path.parent / CONTENTS).exists() and path.stat().st_size == layer.size:
-                os.link(path, self.place(image) / name)
-                return True
+        with self._lock:
+            for other in self.begun():
+                path = self.place(other) / name
+                if (path.parent / CONTENTS).exists() and path.exists() and path.stat().st_size == layer.size:
+                    os.link(path, self.place(image) / name)
+                    return True
         return False
 
+    def reserve_space(self, image: str, layers: list[Layer]) -> list[LayerFile]:
+        """Create empty files for the layers. Raises ImageUnavailable unless they fit beside the copies in progress."""
+        size = sum(layer.size for layer in layers)
+        with self._lock:
+            unwritten = sum(file.layer.size - file.received for file in chain(*self._reserved.values()))
+            room = room_of(self.folder)[SPACE]
+            reserve = unwritten + int(limit_of(SPACE, room) / 2)  # the raft log may be on this disk
+            if size and size + reserve > room.free:
+                raise ImageUnavailable(
+                    f"no space left in {self.folder}: the spare copy needs {size_text(size)}, and "
+                    f"{size_text(reserve)} must stay free"
+                )
+            files = self._reserved[image] = [LayerFile(self.place(image), layer) for layer in layers]
+        return files
+
     def remove(self, image: str) -> None:
+        with self._lock, contextlib.suppress(OSError):
+            self._reserved.pop(image, None)
+            (self.place(image) / CONTENTS).unlink()
         shutil.rmtree(self.place(image), ignore_errors=True)
 
     def scrub(self) -> None:
         """Read all layers and delete the damaged ones. Their spares then stop counting, and are made again."""
-        intact: dict[int, bool] = {}  # by inode
-        for path in [it for image in self.complete() for it in self.place(image).glob("[0-9a-f]" * 64)]:
-            if (inode := path.stat().st_ino) not in intact:
-                intact[inode] = _is_intact(path)
-            if not intact[inode]:
-                log.warning("removing %s, a damaged layer of a spare image; check this disk", path)
-                path.unlink()
+        intact: set[tuple[str, int]] = set()  # names and inodes
+        for image, contents in [(image, self._contents(image)) for image in self.begun()]:
+            for layer in contents.layers if contents else ():
+                path = self.place(image) / file_name(layer.digest)
+                with contextlib.suppress(FileNotFoundError):  # the spare was removed meanwhile
+                    identity = path.name, path.stat().st_ino
+                    if identity in intact or _is_intact(path):
+                        intact.add(identity)
+                    else:
+                        self._remove_damaged_layer(*identity)
+
+    def _remove_damaged_layer(self, name: str, inode: int) -> None:
+        """Remove all links to the file, also those that new spares got while it was read."""
+        with self._lock:
+            for image in self.begun():
+                path = self.place(image) / name
+                with contextlib.suppress(FileNotFoundError):
+                    if path.stat().st_ino == inode:
+                        log.warning("removing %s, a damaged layer in an image's spare copy; check this disk", path)
+                        path.unlink()
 
 
 def _is_intact(path: Path) -> bool:
@@ -114,9 +155,11 @@ def _is_intact(path: Path) -> bool:
 
 
 class SpareWriter:
-    """The making of one spare. Like a `Receiver`, it continues at the same byte with another source."""
+    """The making of one spare. Like a `Receiver`, it continues at the same byte with another source.
+    It raises CopyTooLarge before it copies more than `limit` bytes."""
 
-    def __init__(self, spares: Spares, image: str) -> None:
+    def __init__(self, spares: Spares, image: str, limit: float) -> None:
+        self.limit = limit
         self._spares, self._image = spares, image
         self._contents: Contents | None = None
         self._files: list[LayerFile] = []
@@ -150,14 +193,9 @@ class SpareWriter:
         if len({it.digest for it in layers}) < len(layers):  # one would overwrite the linked file of the other
             raise SourceError("it gave one layer two sizes")
         lacking = [layer for layer in layers if not self._spares.reuse(self._image, layer)]
-        size, room = sum(layer.size for layer in lacking), room_of(place)[SPACE]
-        reserve = int(limit_of(SPACE, room) / 2)  # the raft log may be on this disk
-        if size and size + reserve > room.free:
-            raise ImageUnavailable(
-                f"no space left in {self._spares.folder}: the spare needs {size_text(size)}, and "
-                f"{size_text(reserve)} must stay free"
-            )
-        return [LayerFile(place, layer) for layer in lacking]
+        if sum(layer.size for layer in lacking) > self.limit:
+            raise CopyTooLarge
+        return self._spares.reserve_space(self._image, lacking)
 
 
 def _fill(file: LayerFile, client: LayerSource) -> None:

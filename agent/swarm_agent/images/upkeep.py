@@ -1,12 +1,16 @@
 """Carries out the leader's `ImageOrders` on this host: keeps spares, reports what is here, and cleans up.
 
-Copying, looking and trimming the build cache each have a loop, so that a large copy delays no report.
+Copying, scrubbing, looking and trimming the build cache each have a loop, so that none delays another.
+
+Small and large copies have separate queues, so that an edit does not wait for another stack's base image. Each queue
+makes one spare at a time. So the next spare can link the layers that they share, and sources keep capacity for tasks.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import tempfile
 import time
 from collections.abc import Awaitable, Callable
@@ -24,7 +28,7 @@ from swarm_agent.model.image.images import BUILDS, BuildNote
 from swarm_agent.model.objects import DiskShortage
 from swarm_agent.transfers.threads import in_thread
 
-from . import build_cache
+from . import build_cache, containerd_store
 from .arrivals import BUILT, STAGE, Arrival
 from .build_limit import BuildLimit
 from .cleanup import ImageCleaner, Retention
@@ -32,6 +36,7 @@ from .disks import room_of, short_disks
 from .inventory import Inventory, list_images
 from .references import image_reference, repository
 from .sharing import SHORT_ID, ImageSharing
+from .spares import CopyTooLarge
 
 log = logging.getLogger(__name__)
 
@@ -40,10 +45,11 @@ T = TypeVar("T")
 PERIOD = 20.0  # seconds between passes that nothing has asked for
 PAUSE = 0.1  # seconds between any two passes
 LONGEST_RETRY = 600.0  # seconds; the wait after a failed copy doubles up to this
+SMALL_COPY = 64_000_000  # bytes of missing layers; about half a second at 1 Gbit/s
 LINGER = 30.0  # seconds that a spare outlasts its order, so that the leader of a restored state can claim it
 SCRUB = 24 * 3600.0  # seconds between two readings of all spares
 TRIM_SOON, TRIM_IDLE = 300.0, 6 * 3600.0  # seconds between trims of the build cache: if it is urgent, and if not
-CONTAINERD = Path("/var/lib/containerd")  # has the images of the containerd store, wherever the data-root is
+CONTAINERD = containerd_store.DEFAULT_ROOT  # has the images of the containerd store, wherever the data-root is
 
 
 class ImageUpkeep:
@@ -59,6 +65,9 @@ class ImageUpkeep:
         self._report = ImageReport()
         self._failures: dict[str, tuple[str, float, float]] = {}  # image id → why, when, seconds to wait
         self._unordered: dict[str, float] = {}  # image id of a spare → since when
+        self._copying: set[str] = set()  # ids of the images that are being copied or wait in a queue
+        self._small_copies, self._large_copies = asyncio.Lock(), asyncio.Lock()
+        self._reporting = asyncio.Lock()
         self._scrubbed = time.monotonic()
         self._trimmed, self._has_built = -TRIM_IDLE, False
         self._data_root = sharing.folder
@@ -70,6 +79,7 @@ class ImageUpkeep:
     def start(self) -> None:
         spawn(self._work, _repeat(self._look, self._look_now), "image survey")
         spawn(self._work, _repeat(self._copy, self._copy_now), "spare images")
+        spawn(self._work, _repeat(self._scrub_spares, asyncio.Event()), "scrub of spares")
         spawn(self._work, _repeat(self._trim, asyncio.Event()), "build cache")
 
     async def stop(self, *, leave: bool = False) -> None:
@@ -146,36 +156,59 @@ class ImageUpkeep:
             await self._cleaner.sweep(listed, Retention(needed, self._keep, bool(self._short)), now)
 
     async def _tell(self) -> None:
-        spares = await asyncio.to_thread(self._spares.complete)
-        self._publish(replace(self._report, spares=spares, errors={id_: it[0] for id_, it in self._failures.items()}))
+        async with self._reporting:  # so that an older list of spares never follows a newer one
+            spares = await asyncio.to_thread(self._spares.complete)
+            errors = {image: failure[0] for image, failure in self._failures.items()}
+            self._publish(replace(self._report, spares=spares, errors=errors))
 
     async def _copy(self) -> None:
+        """Remove the spares that are no longer ordered, and start a task for each missing one."""
         if self._orders is None:
             return
-        wanted, now = self._orders.keep, time.monotonic()
+        wanted, now, busy = self._orders.keep, time.monotonic(), set(self._copying)
         self._failures = {image: it for image, it in self._failures.items() if image in wanted}
-        self._unordered = {it: self._unordered.get(it, now) for it in self._spares.begun() - wanted.keys()}
+        self._unordered = {it: self._unordered.get(it, now) for it in self._spares.begun() - wanted.keys() - busy}
         for image in (it for it, since in self._unordered.items() if now - since >= LINGER):
             await _blocking(partial(self._spares.remove, image))
-        if now - self._scrubbed >= SCRUB or self._sharing.doubts_spares:
-            self._scrubbed, self._sharing.doubts_spares = now, False
-            await _blocking(self._spares.scrub)
-        for image in sorted(wanted.keys() - await asyncio.to_thread(self._spares.complete)):
+        for image in sorted(wanted.keys() - busy - await asyncio.to_thread(self._spares.complete)):
             _, failed, wait = self._failures.get(image, ("", now, 0.0))
-            if image in self._orders.keep and now >= failed + wait:
-                await self._make(image, wanted[image], min(max(2 * wait, PERIOD / 2), LONGEST_RETRY))
+            if now >= failed + wait:
+                self._copying.add(image)
+                next_wait = min(max(2 * wait, PERIOD / 2), LONGEST_RETRY)
+                spawn(self._work, _log_failure(self._make(image, wanted[image], next_wait)), f"spare of {image}")
 
     async def _make(self, image: str, reference: str, wait: float) -> None:
         try:
-            await self._sharing.make_spare(image, reference)
+            try:
+                await self._copy_in_turn(image, self._small_copies, SMALL_COPY)
+            except CopyTooLarge:
+                await self._copy_in_turn(image, self._large_copies, math.inf)
         except (EngineError, OSError) as error:
-            log.warning("cannot keep a spare of image %s: %s", reference, error)
+            log.warning("cannot make a spare copy of image %s: %s", reference, error)
             self._failures[image] = str(error), time.monotonic(), wait
-            await _blocking(partial(self._spares.remove, image))
-        else:
-            log.info("keeping a spare of image %s", reference)
-            self._failures.pop(image, None)
+        finally:
+            self._copying.discard(image)
         await self._tell()
+
+    async def _copy_in_turn(self, image: str, queue: asyncio.Lock, limit: float) -> None:
+        """Wait in the queue, and make the spare if it is still ordered. Raises what `make_spare` raises."""
+        await self._sharing.await_download(image)  # so that the image crosses the network once
+        async with queue:
+            if self._orders is None or (reference := self._orders.keep.get(image)) is None:
+                return
+            try:
+                await self._sharing.make_spare(image, reference, limit)
+            except Exception:
+                await _blocking(partial(self._spares.remove, image))  # the next in the queue may need the space
+                raise
+        log.info("made a spare copy of image %s", reference)
+        self._failures.pop(image, None)
+
+    async def _scrub_spares(self) -> None:
+        if time.monotonic() - self._scrubbed >= SCRUB or self._sharing.doubts_spares:
+            self._scrubbed, self._sharing.doubts_spares = time.monotonic(), False
+            await _blocking(self._spares.scrub)
+            self._copy_now.set()
 
     async def _trim(self) -> None:
         interval = TRIM_SOON if self._short or self._has_built else TRIM_IDLE
@@ -193,10 +226,14 @@ async def _repeat(step: Callable[[], Awaitable[Any]], wake: asyncio.Event) -> No
     while True:
         await is_set_within(wake, PERIOD)
         wake.clear()
-        try:
-            await step()
-        except (EngineError, OSError) as error:
-            log.info("the upkeep of images is postponed: %s", error)
-        except Exception:
-            log.exception("the upkeep of images failed; retrying")
+        await _log_failure(step())
         await asyncio.sleep(PAUSE)
+
+
+async def _log_failure(step: Awaitable[Any]) -> None:
+    try:
+        await step
+    except (EngineError, OSError) as error:
+        log.info("image maintenance failed, and will be retried: %s", error)
+    except Exception:
+        log.exception("image maintenance failed, and will be retried")

@@ -1,7 +1,7 @@
 """Makes an image of the parts that a client has uploaded. Blocking: use a thread.
 
 An engine that has a layer does not read it again, so a claim to have one must not reach it unchecked. Each uploaded
-layer is unpacked and compared with the configuration, and the manifest is this module's own.
+layer is unpacked and compared with the configuration, and the manifest is the agent's own.
 """
 
 from __future__ import annotations
@@ -20,12 +20,10 @@ import msgspec
 
 from swarm_agent.model import limits
 
-from .contents import Contents, Layer, digest_of, file_name
+from .contents import Contents, Layer, file_name
 from .layers import CHUNK, LayerFile
+from .manifests import GZIP, add_manifest
 from .platforms import architecture
-
-_OCI = "application/vnd.oci.image."
-_PLAIN = f"{_OCI}layer.v1.tar"
 
 
 class UploadedLayer(NamedTuple):
@@ -103,23 +101,4 @@ def assemble(configuration: bytes, base: Contents | None, uploaded: Sequence[Upl
     had = [*(base.diff_ids[:omitted] if base else ()), *(layer.diff_id for layer in uploaded)]
     if had != diff_ids:
         raise ValueError("the layers do not match the digests in the configuration")
-    layers = [*(base.layers[:omitted] if base else ()), *(it.file.layer for it in uploaded)]
-    kinds = [*(_media_types(base)[:omitted] if base else ()), *[f"{_PLAIN}+gzip"] * len(uploaded)]
-    manifest = {
-        "schemaVersion": 2,
-        "mediaType": f"{_OCI}manifest.v1+json",
-        "config": _descriptor(f"{_OCI}config.v1+json", Layer(digest_of(configuration), len(configuration))),
-        "layers": list(map(_descriptor, kinds, layers)),
-    }
-    return Contents([msgspec.json.encode(manifest), configuration], layers)
-
-
-def _media_types(contents: Contents) -> list[str]:
-    """A classic store has no manifest, and gives its layers uncompressed."""
-    if len(contents.documents) == 1:
-        return [_PLAIN] * len(contents.layers)
-    return [layer["mediaType"] for layer in msgspec.json.decode(contents.documents[-2])["layers"]]
-
-
-def _descriptor(media_type: str, blob: Layer) -> dict[str, object]:
-    return {"mediaType": media_type, "digest": blob.digest, "size": blob.size}
+    return add_manifest(configuration, base, omitted, [layer.file.layer for layer in uploaded], GZIP)

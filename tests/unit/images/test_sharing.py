@@ -273,6 +273,7 @@ async def test_a_spare_takes_the_layers_that_a_transfer_has_saved(
         return Contents([CONFIGURATION], LAYERS)
 
     monkeypatch.setattr(EngineArchive, "_save", save)
+    monkeypatch.setattr(EngineArchive, "find_in_store", lambda self, image: None)
     await cluster.source()
     target = await cluster.member("target")
     if cached == "top layer":

@@ -22,6 +22,8 @@ from ..deploy.image.images import BUILD_ENVIRONMENT, build_command
 VARIABLE = "SWARM_LOCAL_ENGINE"
 """A URL, or the name of a Docker context."""
 ENDPOINT_VARIABLES = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY")
+TAR_HEADERS = 8_000_000
+"""Bytes by which a layer's archive may exceed twice the size of its files: enough for several thousand empty files."""
 
 RunBuild = Callable[[str, list[str], IO[bytes], dict[str, str]], object]
 """Runs the build of the named image: a command, with its standard input and its environment."""
@@ -115,6 +117,41 @@ class LocalEngine:
                 return None
             raise
 
+    def estimate_layer_limit(self, image: str, count: int) -> int:
+        """Return a size in bytes that none of the image's highest `count` layers is likely to exceed."""
+        steps = self.docker("history", "--human=false", "--format={{.Size}}", image).split()  # the last step first
+        sizes = [int(size) for size in steps if size != "0"]
+        return 2 * max(sizes[:count], default=0) + TAR_HEADERS
+
+    @contextlib.contextmanager
+    def save_image(self, image: str, limit: int | None) -> Iterator[IO[bytes]]:
+        """Yield the output of `docker save` as a temporary file, without its files of more than `limit` bytes."""
+        with tempfile.TemporaryFile() as file:
+            if limit is None:
+                self.docker("save", image, output=file)
+            else:
+                self._save_small_files(image, file, limit)
+            file.seek(0)
+            yield file
+
+    def _save_small_files(self, image: str, file: IO[bytes], limit: int) -> None:
+        import tarfile
+
+        from .builder_archive import copy_small_files
+
+        command, nothing = ["docker", "save", image], subprocess.DEVNULL
+        with subprocess.Popen(
+            command, env=self.environment, stdin=nothing, stdout=subprocess.PIPE, stderr=nothing
+        ) as cli:
+            assert cli.stdout is not None
+            try:
+                copy_small_files(cli.stdout, file, limit)
+            except tarfile.TarError as error:
+                raise ClientError(f"cannot read the output of docker save: {error}") from None
+            cli.stdout.read()
+        if cli.returncode:
+            raise ClientError(f"docker save failed with exit code {cli.returncode}")
+
 
 class LocalBuilder:
     """Makes the uploads of a project's builds, which are by digest."""
@@ -131,7 +168,7 @@ class LocalBuilder:
         # These are slow to load, and most deployments send nothing.
         import tarfile
 
-        from .builder_archive import SavedImage, write_upload
+        from .builder_archive import write_upload
 
         recipe = self._recipes[digest]
         subject = recipe["folder"] or recipe["tags"][0]
@@ -142,19 +179,31 @@ class LocalBuilder:
                     with packed(subject, self._builds[digest]) as archive:
                         write_upload(upload, b"", [archive])
                 else:
-                    with self._saved(self._image(digest)) as file, tarfile.open(fileobj=file, mode="r:") as saved:
-                        image = SavedImage(saved)
-                        image.write(upload, present(image.diff_ids))
+                    self._write_image(self._image(digest), present, upload)
             except (OSError, tarfile.TarError) as error:
                 raise ClientError(f"cannot pack {subject}: {error}") from None
             yield upload
 
-    @contextlib.contextmanager
-    def _saved(self, image: str) -> Iterator[IO[bytes]]:
-        with tempfile.TemporaryFile() as file:
-            self._engine.docker("save", image, output=file)
-            file.seek(0)
-            yield file
+    def _write_image(self, image: str, present: Present, upload: IO[bytes]) -> None:
+        """Write the layers that the cluster lacks. An engine exports only whole images, and may list the layers last.
+        So the first attempt skips the base's layers by their size. If it skips too much, the second one keeps all."""
+        import tarfile
+
+        from .builder_archive import SavedImage
+
+        diff_ids = json.loads(self._engine.docker("image", "inspect", "--format={{json .RootFS.Layers}}", image)) or []
+        omitted = present(diff_ids)
+
+        def write_layers(limit: int | None) -> None:
+            with self._engine.save_image(image, limit) as file, tarfile.open(fileobj=file, mode="r:") as archive:
+                saved = SavedImage(archive)
+                saved.write(upload, omitted if saved.diff_ids == diff_ids else 0)
+
+        if omitted:
+            with contextlib.suppress(ClientError, ValueError):  # `upload` is still empty after these
+                write_layers(self._engine.estimate_layer_limit(image, len(diff_ids) - omitted))
+                return
+        write_layers(None)
 
     def _image(self, digest: str) -> str:
         """Build an image after its bases, and return its id. It gets Compose's names, which another job on this engine

@@ -41,6 +41,17 @@ def write_upload(target: IO[bytes], configuration: bytes, layers: Iterable[IO[by
     target.flush()
 
 
+def copy_small_files(source: IO[bytes], target: IO[bytes], limit: int) -> None:
+    """Copy a tar stream, and skip its files of more than `limit` bytes. Raises OSError and tarfile.TarError."""
+    with (
+        tarfile.open(fileobj=source, mode="r|", bufsize=1 << 16) as whole,
+        tarfile.open(fileobj=target, mode="w") as kept,
+    ):
+        for member in whole:
+            if member.size <= limit:
+                kept.addfile(member, whole.extractfile(member) if member.isfile() else None)
+
+
 class SavedImage:
     """The output of `docker save` for one image. Raises ClientError."""
 
@@ -49,7 +60,7 @@ class SavedImage:
         try:
             (entry,) = json.load(self._open("manifest.json"))
             self._configuration = self._open(entry["Config"]).read()
-            self._layers = [self._open(name) for name in entry["Layers"] or ()]
+            self._layer_names = list(entry["Layers"] or ())
             self.diff_ids: list[str] = json.loads(self._configuration)["rootfs"].get("diff_ids") or []
         except (KeyError, TypeError, ValueError, tarfile.TarError) as error:
             raise ClientError(f"the output of docker save is not one complete image: {error}") from None
@@ -61,6 +72,8 @@ class SavedImage:
 
     def write(self, target: IO[bytes], present: int) -> None:
         """Leave out this many of the lowest layers. Raises OSError."""
-        for layer in self._layers:
-            layer.seek(0)
-        write_upload(target, self._configuration, self._layers[present:])
+        try:
+            layers = [self._open(name) for name in self._layer_names[present:]]
+        except KeyError as error:
+            raise ClientError(f"the output of docker save is not one complete image: {error}") from None
+        write_upload(target, self._configuration, layers)

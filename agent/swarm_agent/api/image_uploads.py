@@ -104,7 +104,7 @@ async def upload(context: LocalContext, may_build_on: MayBuildOn = lambda _: Tru
     stack = context.request.query.get("stack", "")
     tag = f"{BUILDS}{stack.lower()}:{context.request.query.get('tag', '')}"
     if not _TAG.fullmatch(tag):
-        raise BadRequest(f"an upload needs a stack and a tag, and {tag!r:.300} is no image name")
+        raise BadRequest(f"an upload needs a stack and a tag, and {tag!r:.300} is not a valid image name")
     assert context.upload is not None
     upkeep, engine, body = upkeep_of(context), EngineArchive(Path(context.engine.socket)), _UploadBody(context.upload)
     try:
@@ -123,7 +123,7 @@ async def upload(context: LocalContext, may_build_on: MayBuildOn = lambda _: Tru
     except ValueError as error:
         raise BadRequest(f"invalid upload: {error}") from None
     except OSError as error:
-        raise Unavailable(f"cannot store the upload: {str(error) or 'it has stalled'}") from None
+        raise Unavailable(f"cannot store the upload: {str(error) or 'no data arrived before the timeout'}") from None
     await upkeep.note(BuildNote(stack=stack))  # so that it goes, even if the deployment ends here
     return json_response({}, status=201)
 
@@ -134,7 +134,7 @@ async def _read_base(
     """The contents of an image with these layers, and their files if this engine lacks them. Raises Conflict."""
     base = await _best_base(context, stack, diff_ids, may)
     if base.shared < len(diff_ids):
-        raise Conflict(f"{NEEDS_ALL}: the stack has no image with those that the upload leaves out")
+        raise Conflict(f"{NEEDS_ALL}: the stack has no image with the layers that the upload omits")
     try:
         if not base.node_id:
             read = partial(EngineArchive(Path(context.engine.socket)).layers, base.image, folder)
@@ -178,7 +178,7 @@ class _UploadBody:
         text = b""
         while b"\n" not in text:
             if len(text) > 2 * MAX_DOCUMENT or not (piece := await self._next()):
-                raise ValueError("it must begin with a line of JSON")
+                raise ValueError("the body must begin with a line of JSON")
             text += piece
         line, _, self._rest = text.partition(b"\n")
         head = msgspec.json.decode(line, type=UploadHead)
@@ -191,7 +191,7 @@ class _UploadBody:
             if amount > limit.most:
                 raise ValueError(limits.refusal(limit, amount))
         if any(size <= 0 for size in head.sizes) or (head.configuration and len(head.sizes) > len(diff_ids)):
-            raise ValueError("it has an empty layer, or more layers than its configuration")
+            raise ValueError("the body has an empty layer, or more layers than its configuration")
         return head, diff_ids
 
     async def save(self, sizes: Sequence[int], folder: Path) -> list[Path]:
@@ -201,11 +201,11 @@ class _UploadBody:
             with path.open("wb") as file:
                 while left := size - file.tell():
                     if not (piece := await self._next()):
-                        raise ValueError("it ends inside a layer")
+                        raise ValueError("the body ends inside a layer")
                     self._rest = piece[left:]
                     await asyncio.to_thread(file.write, piece[:left])
         if await self._next():
-            raise ValueError("it goes on after its last layer")
+            raise ValueError("the body has extra data after the last layer")
         return paths
 
 

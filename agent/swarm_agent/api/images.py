@@ -257,7 +257,7 @@ async def push_image(context: Context) -> Response:
 async def note_builds(context: LocalContext) -> Response:
     note = context.request.json(BuildNote)
     if not note.stack or not 0 <= note.seconds <= LONGEST_BUILD:
-        raise BadRequest(f"a note of builds needs a Stack, and Seconds from 0 to {LONGEST_BUILD:g}")
+        raise BadRequest(f"the request body needs a Stack, and Seconds from 0 to {LONGEST_BUILD:g}")
     await upkeep_of(context).note(note)
     return json_response({})
 

@@ -72,7 +72,7 @@ class BuildLimit:
         if not self.memory():
             raise NoLimit("its kernel has no memory controller for cgroups")
         if self.memory() != wanted and not self._held():  # cgroup v1 keeps the old limit if builds hold more
-            raise NoLimit(f"the kernel has not taken the limit of {SLICE}")
+            raise NoLimit(f"the kernel did not apply the limit of {SLICE}")
         if not self._cpu_weight.exists():
             raise NoLimit("its kernel has no cpu controller for cgroups")
         self._watch_until = time.monotonic() + WATCH_IDLE

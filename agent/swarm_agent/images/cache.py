@@ -93,7 +93,7 @@ class LayerCache:
         """Forget the image and remove its files."""
         entry = self._entries.pop(image, None)
         if entry is not None:
-            entry.close("it could not get the image itself")
+            entry.close("the source host could not get the image either")
 
     def evict_expired(self, seconds: float | None = None) -> None:
         """Remove the entries that have not been used for this long, by default for `TTL`."""
@@ -131,7 +131,7 @@ class LayerCache:
                 with self._saving:
                     entry.fill(*self._engine.layers(image, entry.folder))
         except (EngineRefusal, OSError) as error:
-            entry.close(f"its engine cannot export the image: {error}")
+            entry.close(f"the source host cannot export the image: {error}")
             if self._entries.get(image) is entry:
                 del self._entries[image]
 
@@ -145,7 +145,7 @@ class LayerCache:
         """Call `send` with the size and the chunks of the requested data. Call `prepare` first. Raises SourceError."""
         entry = self._entries.get(request.ticket.subject)
         if entry is None or not entry.ready.is_set():
-            raise SourceError("it does not have the image any more")
+            raise SourceError("the source host no longer has the image")
         entry.used = time.monotonic()
         if not request.digest:
             data = msgspec.json.encode(entry.contents)
@@ -155,11 +155,11 @@ class LayerCache:
         if file is None:
             if not entry.arriving:
                 self.drop(request.ticket.subject)  # the next request finds all layers in the engine
-            raise SourceError(f"it has no copy of layer {request.digest} yet")
+            raise SourceError(f"the source host has no copy of layer {request.digest} yet")
         if not 0 <= request.offset <= file.layer.size:
             raise SourceError(f"layer {request.digest} has {file.layer.size} bytes")
         if not self._uploads.acquire(blocking=False):
-            raise SourceError("it is busy with other hosts")
+            raise SourceError("the source host is busy with other transfers")
         try:
             send(file.layer.size - request.offset, self._read_layer(request, entry))
         finally:

@@ -52,7 +52,7 @@ def contents_from(source: LayerSource, image: str) -> Contents:
     try:
         check(image, contents := msgspec.json.decode(data, type=Contents))
     except (ValueError, RecursionError) as error:  # msgspec's errors, too
-        raise SourceError(f"it sent an invalid image: {error}") from error
+        raise SourceError(f"the source host sent an invalid image: {error}") from error
     return contents
 
 

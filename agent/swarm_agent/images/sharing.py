@@ -163,7 +163,7 @@ class ImageSharing:
 
     async def _get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
         if offer.ticket is None:
-            raise ImageUnavailable(offer.reason or "no host has it")
+            raise ImageUnavailable(offer.reason or "no host has the image")
         image = offer.ticket.subject
         # An image has one entry in the cache, so a second download would remove the files of the first.
         lock = self._locks.setdefault(image, asyncio.Lock())
@@ -193,7 +193,7 @@ class ImageSharing:
             try:
                 await asyncio.wrap_future(in_thread(partial(receiver.download, OwnLayers(*spare), "this host")))
             except (OSError, SourceError) as failure:
-                log.info("image %s from its spare: %s", receiver.tag, failure)
+                log.info("image %s could not be loaded from its spare copy: %s", receiver.tag, failure)
             else:
                 return True
         self.doubts_spares = True
@@ -214,7 +214,7 @@ class ImageSharing:
         except ImageUnavailable:
             raise
         except (EngineError, OSError, SourceError) as failure:
-            own = f"cannot copy it from the engine: {failure}; "
+            own = f"cannot copy the image from the engine: {failure}; "
         request = ImageRequest(reference=reference, spare=True)
         try:
             await self._try_sources(writer, request, await self._ask(request))
@@ -256,7 +256,7 @@ class ImageSharing:
             await asyncio.sleep(PAUSE)
             offer = await self._ask(msgspec.structs.replace(request, failures=failures))
         reasons = [f"{names[node_id]}: {reason}" for node_id, reason in failures.items()]
-        raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has it")
+        raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has the image")
 
     def _download(self, receiver: Receiver | SpareWriter, source: Source, ticket: Ticket) -> None:
         """Runs in a thread."""

@@ -191,7 +191,7 @@ class SpareWriter:
         place.mkdir(mode=0o700)
         layers = dict.fromkeys(contents.layers)
         if len({it.digest for it in layers}) < len(layers):  # one would overwrite the linked file of the other
-            raise SourceError("it gave one layer two sizes")
+            raise SourceError("the source host listed one layer with two different sizes")
         lacking = [layer for layer in layers if not self._spares.reuse(self._image, layer)]
         if sum(layer.size for layer in lacking) > self.limit:
             raise CopyTooLarge

@@ -51,7 +51,7 @@ def _members(pairs: Any) -> dict[str, Any]:
     if not isinstance(pairs, tuple):
         raise ValueError("the configuration is not a JSON object with the object rootfs")
     if len({name.casefold() for name, _ in pairs}) < len(pairs):
-        raise ValueError("the configuration has a name twice")
+        raise ValueError("the configuration has a duplicate key")
     if any(name.casefold() == "diff_ids" != name for name, _ in pairs):
         raise ValueError("the configuration misspells diff_ids")
     return dict(pairs)

@@ -82,7 +82,7 @@ class TransferClient(Generic[R]):
             plain.settimeout(READ_TIMEOUT)
             plain.sendall(kind.greeting)
             if plain.recv(1) != WELCOME:
-                raise ConnectionError(f"its agent is too old to share {kind.name}s")
+                raise ConnectionError(f"the source host's agent is too old to share {kind.name}s")
             self._socket = context.wrap_socket(plain)
         except BaseException:
             plain.close()
@@ -99,7 +99,7 @@ class TransferClient(Generic[R]):
         if answer.error:
             raise SourceError(answer.error)
         if answer.size not in sizes:
-            raise SourceError(f"it announced an unexpected size of {answer.size} bytes")
+            raise SourceError(f"the source host announced an unexpected size of {answer.size} bytes")
         left, buffer = answer.size, memoryview(bytearray(min(CHUNK, answer.size)))
         since, got = time.monotonic(), 0
         while left:
@@ -109,21 +109,21 @@ class TransferClient(Generic[R]):
             yield buffer[:count]
             if (now := time.monotonic()) - since > SLOW_SECONDS:
                 if got < SLOW_BYTES and left:
-                    raise SourceError(f"it sent only {size_text(got)} in {now - since:.0f} s")
+                    raise SourceError(f"the source host sent only {size_text(got)} in {now - since:.0f} s")
                 since, got = now, 0
 
     def _answer(self) -> AnswerHeader:
         line, deadline = b"", time.monotonic() + ANSWER_TIMEOUT
         while not line.endswith(b"\n"):  # byte by byte, because the data follows the line
             if not (byte := self._socket.recv(1)) or len(line) > CHUNK:
-                raise ConnectionError("it closed the connection")
+                raise ConnectionError("the source host closed the connection")
             if time.monotonic() > deadline:
-                raise SourceError(f"it did not prepare the {self._kind.name} in {ANSWER_TIMEOUT:.0f} s")
+                raise SourceError(f"the source host did not prepare the {self._kind.name} in {ANSWER_TIMEOUT:.0f} s")
             line = (line + byte).lstrip()  # empty lines: it is still preparing the data
         try:
             return msgspec.json.decode(line, type=AnswerHeader)
         except (ValueError, RecursionError) as error:
-            raise SourceError(f"its answer is malformed: {error}") from error
+            raise SourceError(f"the source host's response is malformed: {error}") from error
 
     def _receive(self, buffer: memoryview) -> int:
         """Fill the buffer, or a part of it if that takes longer than `STEP`. One read gives at most 16 KiB (a TLS
@@ -132,7 +132,7 @@ class TransferClient(Generic[R]):
         while count < len(buffer) and (not count or time.monotonic() < end):
             got = self._socket.recv_into(buffer[count:])
             if not got:
-                raise ConnectionError("it closed the connection")
+                raise ConnectionError("the source host closed the connection")
             count += got
         return count
 

@@ -96,7 +96,7 @@ class ImageCalls:
         record = locations.record_of(view, reference) or ImageRecord()
         if asked.spare and not asked.done:
             if node_id not in record.keepers:
-                raise Forbidden(f"node {node_id} keeps no spare of image {reference}")
+                raise Forbidden(f"node {node_id} is not assigned a spare copy of image {reference}")
         elif not self._is_granted(reference, node_id) and not _is_needed(view, node_id, reference):
             raise Forbidden(f"node {node_id} has no task with image {reference}")
         node = view.get(Node, node_id)
@@ -277,11 +277,11 @@ def _explain_missing(wanted: Wanted, nodes: Iterable[Node], answers: Answers) ->
     workers = [_name(node) for node in nodes if node.id in usable]
     if workers:
         return (
-            f"only workers have it ({', '.join(workers)}); if you trust that copy, "
+            f"only workers have the image ({', '.join(workers)}); if you trust that copy, "
             f"run: swarm image push {wanted.reference} --from {workers[0]}"
         )
     down = [_name(node) for node in nodes if node.status.state != "ready"]
-    return "no other host has it" + (f", but these are down: {', '.join(down)}" if down else "")
+    return "no other host has it" + (f", but these hosts are down: {', '.join(down)}" if down else "")
 
 
 def _name(node: Node) -> str:

@@ -84,7 +84,7 @@ def _state(view: Reader, record: ImageRecord, without: str) -> tuple[CopyState, 
         return CopyState.EXPOSED, "image sharing is off; `swarm image sharing on` turns it on"
     if not record.image:
         push = f"swarm image push {record.reference} --from {sources[0]}"
-        return CopyState.EXPOSED, f"no manager has it; if you trust the worker's copy, run: {push}"
+        return CopyState.EXPOSED, f"no manager has the image; if you trust the worker's copy, run: {push}"
     if busy := ready(view, set(record.keepers) - {*spares, *record.errors}):
         return CopyState.COPYING, f"waiting for {' and '.join(_names(view, busy))}"
     if failed := ready(view, record.errors):
@@ -93,7 +93,7 @@ def _state(view: Reader, record: ImageRecord, without: str) -> tuple[CopyState, 
     if up := [node for node in others if node.status.state == "ready"]:
         if len(spares) < SPARES or (_is_drained(view.get(Node, without)) and not all(map(_is_drained, up))):
             return CopyState.COPYING, "waiting for the leader to choose a host"
-        return CopyState.EXPOSED, "the cluster makes the next spare when that host is gone"
+        return CopyState.EXPOSED, "the cluster makes another spare copy after the host is removed"
     if others:
         return CopyState.EXPOSED, f"no other host is up; bring back {_names(view, [others[0].id])[0]}"
     return CopyState.EXPOSED, "the cluster has no other host; add one, or use a registry"

@@ -85,7 +85,7 @@ class LocalEngine:
     def _find(self) -> dict[str, str]:
         plain = without_endpoint()
         if os.environ.get(VARIABLE) == "":
-            raise ClientError(f"{VARIABLE} is empty; name an engine in it, or unset it")
+            raise ClientError(f"{VARIABLE} is empty; set it to an engine's URL or a Docker context, or unset it")
         if named := os.environ.get(VARIABLE):
             tls = {name: value for name, value in os.environ.items() if name.startswith("DOCKER_TLS")}
             variable = "DOCKER_HOST" if "://" in named else "DOCKER_CONTEXT"

@@ -21,7 +21,7 @@ def layers_present(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
         return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
     except ApiError as error:
         if error.status == 404:
-            raise ClientError("a manager takes images from this machine from 0.7 on; upgrade the cluster") from None
+            raise ClientError("image uploads need version 0.7 or later on the manager; upgrade the cluster") from None
         raise
 
 
@@ -33,6 +33,6 @@ def upload(manager: str, stack: str, digest: str, file: IO[bytes]) -> None:
     try:
         Client(manager, LOAD_SECONDS).upload("/swarm-agent/v1/images/uploads", pieces, headers, stack=stack, tag=digest)
     except NoAnswer as error:
-        raise ClientError(f"the upload broke off ({error.reason}); no service was changed") from None
+        raise ClientError(f"the upload was interrupted ({error.reason}); no service was changed") from None
     except ApiError as error:
         raise ClientError(f"{error.reason}; no service was changed", kind=error.kind) from None

@@ -12,6 +12,7 @@ from .plan.tables import Ipv6Limitations
 
 AUTO = "auto"
 CHOICES = (AUTO, "ipvs", "iptables")
+_CONFIGURED = "chosen in the agent's settings"
 _FILTER_TRIAL = f"""*filter
 -A FORWARD -o swb-trial -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
 -A FORWARD -o swb-trial -m conntrack --ctstate DNAT -m connmark ! --mark {VIP_MARK} -j ACCEPT
@@ -29,10 +30,10 @@ def choose(wanted: str) -> tuple[str, str]:
     if wanted not in CHOICES:
         raise LookupError(f"balancer {wanted!r} is unknown; use one of {', '.join(CHOICES)}")
     if wanted == "iptables":
-        return "iptables", "asked for"
+        return "iptables", _CONFIGURED
     lacking = ipvs.available()
     if not lacking:
-        return "ipvs", "asked for" if wanted == "ipvs" else "the kernel has it"
+        return "ipvs", _CONFIGURED if wanted == "ipvs" else "the kernel supports IPVS"
     if wanted == "ipvs":
         raise LookupError(f'this host cannot use the IPVS balancer: {lacking}; set balancer = "auto" or "iptables"')
     return "iptables", lacking
@@ -41,12 +42,12 @@ def choose(wanted: str) -> tuple[str, str]:
 def lacking_for_ipv6() -> Ipv6Limitations:
     """The IPv6 features that this host lacks."""
     if not Path("/proc/sys/net/ipv6/conf/all/forwarding").exists():
-        reason = "this host's kernel runs without IPv6 (ipv6.disable=1, or built without)"
+        reason = "this host's kernel runs without IPv6 (ipv6.disable=1, or built without IPv6)"
         return Ipv6Limitations(reason, reason, reason)
     filtering = refusal(_FILTER_TRIAL, IPV6)
     if filtering:
         reason = f"ip6tables does not work: {filtering}"
         return Ipv6Limitations("", reason, reason)
     if translating := refusal(_TRIAL, IPV6):
-        return Ipv6Limitations(vips=f"ip6tables has no nat with DNAT, SNAT and statistic: {translating}")
+        return Ipv6Limitations(vips=f"ip6tables lacks the nat table, DNAT, SNAT or the statistic match: {translating}")
     return Ipv6Limitations()

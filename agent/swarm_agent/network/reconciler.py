@@ -154,7 +154,7 @@ class NetworkReconciler:
             underlay=self._facts.underlay,
             mtu=self._facts.mtu,
             balancer=self._facts.balancer,
-            reason=self._reason + ("; published ports use iptables beside firewalld" if beside_firewalld else ""),
+            reason=self._reason + ("; published ports use iptables because firewalld runs" if beside_firewalld else ""),
             rules=sum(map(len, state.chains.values())),
             services=len(state.services),
             destinations=len(state.destinations),
@@ -215,12 +215,12 @@ class NetworkReconciler:
             return name
         known = next((item for item in self._tables.networks if item.id == network_id), None)
         if known is None:
-            reason = "the manager has not told this host about it"
+            reason = "the manager has not sent the network to this host"
         elif network_id not in self._tables.own:
-            reason = "the manager has not given this host an address on it"
+            reason = "the manager has not given this host an address on the network"
         else:
             problems = [text for text in self._planned.problems if network_id in text]
-            reason = "; ".join((*problems, *self.failures)) or "this host is still creating it"
+            reason = "; ".join((*problems, *self.failures)) or "this host is still creating the network"
         name = known.spec.name if known else network_id
         raise NetworkUnavailable(f"network {name} is not usable on this host after {timeout:.0f} s: {reason}")
 

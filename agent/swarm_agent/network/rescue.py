@@ -37,4 +37,4 @@ async def _check(bridges: BridgeNetworks, members: Mapping[str, str]) -> None:
         log.warning("cannot read this host's addresses and routes: %s", error)
         return
     for failure in await bridges.evict(cutting_off(bridges.networks, uses, members)):
-        log.error("cannot remove a network that cuts this host off; retrying: %s", failure)
+        log.error("cannot remove a network that makes this host unreachable; retrying: %s", failure)

@@ -47,13 +47,13 @@ def manager() -> NetworkReconciler:
 
 async def test_attach_says_what_it_waited_for() -> None:
     network = manager()
-    with pytest.raises(NetworkUnavailable, match=r"network n1 .* the manager has not told this host about it"):
+    with pytest.raises(NetworkUnavailable, match=r"network n1 .* not sent"):
         await network.attach("n1", timeout=0.01)
     network.update(NetworkTables(networks=[OVERLAY]))
-    with pytest.raises(NetworkUnavailable, match=r"network back .* has not given this host an address on it"):
+    with pytest.raises(NetworkUnavailable, match=r"network back .* an address"):
         await network.attach("n1", timeout=0.01)
     network.update(NetworkTables(networks=[OVERLAY], own={"n1": "10.0.1.2/24"}))
-    with pytest.raises(NetworkUnavailable, match=r"network back .* this host is still creating it"):
+    with pytest.raises(NetworkUnavailable, match=r"network back .* still creating"):
         await network.attach("n1", timeout=0.01)
     await network.stop()
 

@@ -41,13 +41,13 @@ def drop(selections: list[Selection]) -> list[str]:
             if _only_closed(selection) or not _drop_at_once(selection):
                 drop_each(selection)
         except OSError as error:
-            errors.append(f"conntrack entries of {selection}: {error}")
+            errors.append(f"cannot delete the conntrack entries of {selection}: {error}")
     if six := [one for one in selections if ":" in one.ip]:
         try:
             # We filter here, because Linux 6.18 inverts CTA_FILTER for IPv6 addresses (ctnetlink_filter_match_tuple).
             _drop_listed(_HEAD6, lambda entry: any(matches(one, entry) for one in six))
         except OSError as error:
-            errors.append(f"conntrack entries of IPv6: {error}")
+            errors.append(f"cannot delete IPv6 conntrack entries: {error}")
     return errors
 
 

@@ -118,4 +118,4 @@ def _call(request: Iterable[Setting]) -> list[tuple[str, str]]:
                 raise OSError(number, f"wireguard-go: {os.strerror(number)}")
             else:
                 return answer
-    raise OSError(errno.EPIPE, "wireguard-go ended before its answer")
+    raise OSError(errno.EPIPE, "wireguard-go exited before it answered")

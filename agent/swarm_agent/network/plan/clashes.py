@@ -40,7 +40,7 @@ def clashes(tables: NetworkTables, uses: Sequence[HostUse], built: Container[str
         found = _covered([tables.own[network.id], dual.subnet6 if dual else ""], vital)
         severe = [(subnet, use) for subnet, use in found if _is_severe(use, ip_of(tables.own[network.id]))]
         if found and not severe and network.spec.ingress and bridge_name(network.id) in built:
-            tolerated.append(f"network {network.spec.name} ({network.id}) stays, but {_reason(*found[0])}")
+            tolerated.append(f"network {network.spec.name} ({network.id}) stays on this host, but {_reason(*found[0])}")
         elif found:
             refused[network.id] = _reason(*(severe or found)[0])
     return refused, tolerated

@@ -130,7 +130,7 @@ def _add_overlay(
     try:
         made = _engine_network(network, own, _mtu(network, facts, stage))
     except ValueError as error:
-        state.problems.append(f"network {network.spec.name} ({network.id}): own address {own!r}: {error}")
+        state.problems.append(f"network {network.spec.name} ({network.id}): invalid host address {own!r}: {error}")
         return
     if network.id in facts.refused:
         state.problems.append(f"network {network.spec.name} ({network.id}): {facts.refused[network.id]}")
@@ -197,7 +197,8 @@ def _peers(tables: NetworkTables, hosts: Mapping[str, str], problems: list[str])
         if is_ipv4(peer.gateway) and MAC.fullmatch(peer.mac) and _KEY.fullmatch(peer.key):
             found.append((owner, peer))
         else:
-            problems.append(f"peer row of network {peer.network_id} from node {owner}: {peer.gateway!r}, {peer.mac!r}")
+            reason = f"the gateway {peer.gateway!r}, the MAC {peer.mac!r} or the WireGuard key is invalid"
+            problems.append(f"peer row of network {peer.network_id} from node {owner}: {reason}")
     return sorted(found, key=lambda item: (item[0], item[1].network_id))
 
 

@@ -131,8 +131,10 @@ class ImageSharing:
         await self.pulled(reference, before.id if before else "")
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
-        """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
-        return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), LEADER_TIMEOUT)
+        """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers. A task fails if
+        that finds nothing, so that request also waits for a busy leader."""
+        timeout = UNDECIDED_TIMEOUT if everywhere else LEADER_TIMEOUT
+        return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), timeout)
 
     async def _ask(self, request: ImageRequest, timeout: float = 4 * LEADER_TIMEOUT) -> ImageOffer:
         deadline = time.monotonic() + UNDECIDED_TIMEOUT

@@ -31,6 +31,7 @@ from swarm_agent.images.layers import CHUNK, LayerFile
 from swarm_agent.images.platforms import architecture
 from swarm_agent.images.receiving import check_space
 from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.image.images import ImageOffer, ImageRequest
 from swarm_agent.model.transfers import Source, Ticket
 from swarm_agent.pki import authority
@@ -288,3 +289,15 @@ async def test_a_spare_takes_the_layers_that_a_transfer_has_saved(
     target._cache.drop(IMAGE)
     target.spares.scrub()
     assert target.spares.complete() == {IMAGE} and len(folders) == saves
+
+
+async def test_only_the_last_request_for_sources_waits_long_for_the_leader(cluster: Cluster) -> None:
+    async def answer_after_half_a_minute(path: str, body: bytes, timeout: float) -> bytes:
+        if timeout < 30:
+            raise NoLeader
+        return await cluster.post(path, body, timeout)
+
+    target = await cluster.member("target")
+    target.post = answer_after_half_a_minute
+    assert (await target.offer(REFERENCE)).ticket is None
+    assert (await target.offer(REFERENCE, everywhere=True)).ticket is not None

@@ -33,21 +33,21 @@ class SettingsError(Exception):
 class Settings:
     """Paths, sockets and ports of the agent on this host."""
 
-    socket: Path = Path("/run/swarm-agent/docker.sock")  # the front door: the Engine API for users
-    socket_group: str = "docker"  # who may use it besides root, as with the engine's own socket
+    socket: Path = Path("/run/swarm-agent/docker.sock")  # the agent's API socket, which clients connect to
+    socket_group: str = "docker"  # the group that may use the API socket besides root
     engine_socket: Path = Path("/run/docker.sock")  # the Docker Engine's own socket
-    state_dir: Path = Path("/var/lib/swarm-agent")  # certificates, log, snapshots: survives restarts
-    run_dir: Path = Path("/run/swarm-agent")  # secrets and configs of tasks: a tmpfs
-    gossip_port: int = DEFAULT_GOSSIP_PORT  # udp and tcp, must be the same on all hosts
-    management_port: int = DEFAULT_MANAGEMENT_PORT  # tcp, managers; used unless the request names another port
-    dns_port: int = 7953  # udp and tcp on 127.0.0.1: names for the host itself; 0: off
+    state_dir: Path = Path("/var/lib/swarm-agent")  # persistent state: certificates, raft log and snapshots
+    run_dir: Path = Path("/run/swarm-agent")  # secrets and configs of tasks, on a tmpfs
+    gossip_port: int = DEFAULT_GOSSIP_PORT  # udp and tcp port for gossip; must be the same on all hosts
+    management_port: int = DEFAULT_MANAGEMENT_PORT  # managers' tcp port, unless init or join sets another
+    dns_port: int = 7953  # udp and tcp port on 127.0.0.1 for DNS queries from the host itself; 0: off
     metrics_addr: str = ""  # HOST:PORT for GET /metrics, e.g. 127.0.0.1:9323; empty: only on the API socket
     balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)
-    unused_image_days: int = 7  # days until unused images that the cluster brought are removed
-    log_days: int = 7  # days for which the host keeps the logs of tasks and the router's failed requests
-    log_megabytes: int = 1000  # disk space for those logs, after compression
-    reserve_megabytes: int = 500  # space held back on each disk for repairs, at most a tenth of it; 0: none
-    log_level: str = "info"  # the least important kind of line that the agent logs
+    unused_image_days: int = 7  # days until unused images that the cluster fetched are deleted
+    log_days: int = 7  # retention in days of task logs and of the router's log of failed requests
+    log_megabytes: int = 1000  # disk space limit for retained logs, after compression
+    reserve_megabytes: int = 500  # space reserved on each disk for repairs, at most a tenth of the disk; 0: none
+    log_level: str = "info"  # the lowest severity that the agent logs
 
 
 def split_metrics_addr(address: str) -> tuple[str, int] | None:

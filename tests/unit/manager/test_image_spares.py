@@ -191,6 +191,13 @@ async def test_a_single_server_is_not_warned_that_it_has_the_only_copy(world):
     assert world.deployment_says() == [] and not world.problems()
 
 
+async def test_a_deployment_to_a_single_server_does_not_wait_for_the_copy(world):
+    await world.found("a")
+    assert world.deployment_says() == []
+    world.failing["a"] = ""
+    assert (await world.settle()).keepers == ["a"] and world.deployment_says() == []
+
+
 async def test_a_deployment_fails_if_the_copy_does_not_end(world):
     await world.found()
     world.failing["b"] = ""

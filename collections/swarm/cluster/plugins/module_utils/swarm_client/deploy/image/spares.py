@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import cache
 
 from ...api.answers import Json
 from ...api.client import Client
@@ -20,9 +21,14 @@ def await_spares(
     if state.level < LEVEL:
         return ["built images may be on one host only; upgrade all hosts, and two will keep each"] if built else []
 
+    @cache
+    def has_one_host() -> bool:
+        return len(client.get("/nodes")) == 1
+
     def is_busy(image: Json) -> bool:
         is_ours = image["Reference"].partition("@")[2] in built
-        return image_copies.is_under_way(image) or (image["State"] == "unseen" and is_ours)
+        is_due = image_copies.is_under_way(image) or (image["State"] == "unseen" and is_ours)
+        return is_due and not has_one_host()  # there, no copy outlasts the loss of the host
 
     images = image_copies.await_copies(client, min(timeout, PATIENCE), is_busy, stack=state.stack)
     if busy := list(filter(is_busy, images)):
@@ -34,7 +40,7 @@ def await_spares(
             f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster goes on; see `swarm image copies`."
         )
     unexposed = [image for image in images if image["State"] != "exposed"]
-    if unexposed != images and len(client.get("/nodes")) == 1:  # a single server has the only copy of everything
+    if unexposed != images and has_one_host():  # a single server has the only copy of everything
         return warnings_of(unexposed)
     return warnings_of(images)
 

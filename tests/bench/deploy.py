@@ -12,12 +12,13 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import secrets
 import statistics
 import subprocess
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -110,37 +111,42 @@ def shop_table(lab: Lab, folder: Path, rounds: int) -> str:
     return "\n".join(lines)
 
 
-def edit_table(lab: Lab, folder: Path, rounds: int) -> str:
-    host, compose = cluster(lab), compose_program()
+def edit_table(lab: Lab, folder: Path, rounds: int, cases: Mapping[str, edit.Case]) -> str:
+    host, compose = cluster(lab), [compose_program(), "--project-name=peer"]
+    for member in lab:
+        member.engine("tag", "whoami", "localhost/whoami")  # no engine asks Docker Hub about this name
     on_engine, on_cluster = (partial(timed, socket=path) for path in (host.socket("engine.sock"), host.socket()))
 
     def remove_stack(project: Path) -> None:
         host.docker("stack", "rm", project.name)
-        eventually(lambda: not any(it.engine("ps -aq").out for it in lab))
-        eventually(lambda: project.name not in host.docker("network ls").out + host.engine("network ls").out)
+        eventually(lambda: not any(it.engine("ps", "-aq", f"--filter=name={project.name}_").out for it in lab))
 
+    peer_up, peer_down = [*compose, "up", "--build", "--wait"], [*compose, "down"]
     tools = {
-        "swarm deploy": edit.Tool(partial(on_cluster, deploying.COMMAND), remove_stack),
-        "docker compose up --build --wait": edit.Tool(
-            partial(on_engine, [compose, "up", "--build", "--wait"]), partial(on_engine, [compose, "down"])
-        ),
+        edit.OURS: edit.Tool(partial(on_cluster, deploying.COMMAND), remove_stack, range(8080, 8083)),
+        edit.PEER: edit.Tool(partial(on_engine, peer_up), partial(on_engine, peer_down), range(8090, 8093)),
     }
-    return edit.table(edit.measure(host, folder, tools, rounds))
-
-
-PARTS = {"shop": shop_table, "edit": edit_table}
+    run = secrets.token_hex(2)  # the hosts may still have the volume of an earlier run
+    results = {case: edit.measure(host, folder / f"{name}-{run}", case, tools, rounds) for name, case in cases.items()}
+    return edit.format_table(results)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--part", choices=PARTS, help="default: all")
+    parser.add_argument("--part", choices=("shop", "edit"), help="default: all")
+    parser.add_argument("--cases", nargs="+", choices=edit.list_cases(), help="of the part edit; default: all")
+    parser.add_argument("--megabytes", type=int, default=400, help="the size of the large base")
+    parser.add_argument("--files", type=int, default=20_000, help="the files of the large projects")
     options = parser.parse_args()
+    known = edit.list_cases(options.megabytes, options.files)
+    cases = {name: known[name] for name in options.cases or known}
+    parts = {"shop": shop_table, "edit": partial(edit_table, cases=cases)}
     lab = with_agents(Lab.up(3))
     try:
-        for part in [options.part] if options.part else PARTS:
+        for part in [options.part] if options.part else parts:
             with tempfile.TemporaryDirectory() as folder:
-                table = PARTS[part](lab, Path(folder), options.rounds)
+                table = parts[part](lab, Path(folder), options.rounds)
             print(f"\nMedians of {options.rounds} rounds, {os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}\n")
             print(table, flush=True)
     finally:

@@ -110,6 +110,7 @@ NEEDS: dict[Call, Need] = {
     ("GET", "/distribution/{path}/json"): DEPLOY,
     ("GET", "/swarm-agent/v1/images"): DEPLOY,
     ("POST", "/swarm-agent/v1/images/builds"): DEPLOY,
+    ("GET", "/swarm-agent/v1/images/folder-base"): DEPLOY,
     ("POST", "/swarm-agent/v1/images/layers"): DEPLOY,
     ("PUT", "/swarm-agent/v1/images/uploads"): DEPLOY,
     ("POST", "/images/create"): DEPLOY,

@@ -19,7 +19,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineRefusal
-from swarm_agent.images.references import image_reference
+from swarm_agent.images.references import ImageInfo, image_reference, is_digest
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.container_labels import CONTENT_HOLDER, COPY, OWN_LABEL
 from swarm_agent.model.specs import Mount, VolumeOptions
@@ -29,7 +29,7 @@ from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.volumes.holder import delays_shutdown, sleeper
 
-from . import content_writes
+from . import content_listings, content_writes
 from .engine_calls import Engine
 from .trees import Tree
 
@@ -47,6 +47,10 @@ def _hashed(text: str) -> str:
 def _copy_name(task: Task, source: str) -> str:
     """It looks like an anonymous volume's name, so the host does not report it as data."""
     return _hashed(f"{task.id} {source}")
+
+
+def _name_holder(source: str) -> str:
+    return CONTENT_HOLDER + _hashed(source)[:12]
 
 
 def as_volume(task: Task, mount: Mount) -> Mount:
@@ -81,6 +85,34 @@ class ContentCopies:
         """Make one copy."""
         await self._hold(source, image)
         await self._unpack(task, _copy_name(task, source), image)
+
+    async def stage_files(self, task: Task, source: str, image: str) -> None:
+        """Prepare `open_files`. It copies the image only if that cannot be read in place."""
+        await self._hold(source, image)
+        with contextlib.ExitStack() as descriptors:
+            if await self._open_in_place(source, descriptors) is None:
+                await self._unpack(task, _copy_name(task, source), image)
+
+    async def open_files(self, task: Task, source: str, descriptors: contextlib.ExitStack) -> tuple[Tree, Listing]:
+        """Return the staged files and their listing. Raises VolumeError and OSError."""
+        if not await self.has(task, source) and (found := await self._open_in_place(source, descriptors)):
+            return found
+        return Tree(await self.folder(task, source)), await self.listing(task, source)
+
+    async def _open_in_place(self, source: str, descriptors: contextlib.ExitStack) -> tuple[Tree, Listing] | None:
+        """Return None for an image without listings, and under a runtime that hides a container's files."""
+        if not is_digest(source):  # the holder may have an earlier image of that name
+            return None
+        holder = f"/containers/{_name_holder(source)}/json"
+        try:
+            before = await self._engine.get(dict[str, Any], holder)
+            files, listings = descriptors.enter_context(content_listings.open_image(before["State"]["Pid"]))
+            if (await self._engine.get(dict[str, Any], holder))["State"] != before["State"]:
+                return None  # another process may have got that id
+            layers = (await self._engine.get(ImageInfo, f"/images/{before['Image']}/json")).root_fs.layers or []
+            return files, await asyncio.to_thread(content_listings.combine_listings, listings, len(layers))
+        except (EngineRefusal, OSError, ValueError):
+            return None
 
     async def _unpack(self, task: Task, name: str, image: str) -> None:
         labels = {COPY_OF: task.id}
@@ -167,7 +199,7 @@ class ContentCopies:
             await self._start_holder(source, image)
 
     async def _start_holder(self, source: str, image: str) -> None:
-        name = CONTENT_HOLDER + _hashed(source)[:12]
+        name = _name_holder(source)
         if not await self._engine.list_containers([f"{HOLDS}={source}"]):
             config = (await self._engine.get(dict[str, Any], f"/images/{image}/json")).get("Config") or {}
             if config.get("Volumes"):  # one could put the image's files over the host's programs

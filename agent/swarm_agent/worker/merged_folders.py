@@ -1,12 +1,13 @@
 """Brings the project's files into a task's merged folders (model/volume/merged_folders.py).
 
-The images are unpacked while the task is prepared. The merge itself comes just before its start, when the task that it
+The images are fetched while the task is prepared. The merge itself comes just before its start, when the task that it
 replaces has ended. A task that has nothing new to bring needs no image, so a lost one never keeps a database down.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -14,7 +15,7 @@ from pathlib import Path
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.runs import RUN_OF
 from swarm_agent.model.specs import Mount
-from swarm_agent.model.volume.merged_folders import files_of, is_merged, order_of
+from swarm_agent.model.volume.merged_folders import Listing, files_of, is_merged, order_of
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
 
@@ -48,12 +49,14 @@ class MergedFolders:
         self._merging = asyncio.Lock()  # a volume that is not managed has no lock of its own
 
     async def stage(self, task: Task, fetch: Fetch) -> None:
-        """Unpack the images that the task's start will need, unless that has happened."""
+        """Prepare the images that the task's start will need, unless that has happened."""
         for mount in _mounts(task):
             needed = await self._needed(task, mount)
             for source in needed:
                 if not await self._copies.has(task, source):
-                    await self._copies.add(task, source, await fetch(source))
+                    is_base = source == order_of(mount).base  # its holder goes with the task that had it
+                    prepare = self._copies.add if is_base else self._copies.stage_files
+                    await prepare(task, source, await fetch(source))
             if not needed and files_of(mount):
                 await self._copies.hold_if_present(files_of(mount))
 
@@ -78,16 +81,25 @@ class MergedFolders:
             async with self._merging:
                 await self._merge(task, mount, await self._volume(mount))
 
+    async def _open_files(self, task: Task, image: str, descriptors: contextlib.ExitStack) -> tuple[Tree, Listing]:
+        return await self._copies.open_files(task, image, descriptors) if image else (Tree(Path("/nonexistent")), {})
+
     async def _merge(self, task: Task, mount: Mount, volume: MergedVolume) -> None:
         if not volume.is_due(_service(task), mount):
             return
         files, order = files_of(mount), order_of(mount)
         base = order.base if volume.is_taken_over(order) else ""
-        source = Tree(await self._copies.folder(task, files) if files else Path("/nonexistent"))
         try:
-            wanted = await self._copies.listing(task, files) if files else {}
-            began_as = await self._copies.listing(task, base) if base else None
-            conflicts = await asyncio.to_thread(volume.bring, _service(task), mount, source, wanted, began_as)
+            with contextlib.ExitStack() as descriptors:
+                source, wanted = await self._open_files(task, files, descriptors)
+                began_as = await self._copies.listing(task, base) if base else None
+                opened = descriptors.pop_all()
+
+            def bring_files() -> list[str]:
+                with opened:  # the thread outlives a cancelled task, so it closes the descriptors
+                    return volume.bring(_service(task), mount, source, wanted, began_as)
+
+            conflicts = await asyncio.to_thread(bring_files)
         except OSError as error:
             raise VolumeError(f"cannot bring the project's files into volume {mount.source}: {error}") from None
         if conflicts:

@@ -20,7 +20,7 @@ from swarm_agent.model.volume.merged_folders import FOLDER, FolderState, Listing
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
 
 from . import merging
-from .trees import RECORD, Tree
+from .trees import RECORD, Tree, shown
 
 LARGEST_LISTING = 64 << 20  # bytes of JSON
 _RECORD_MODE = 0o200
@@ -105,6 +105,9 @@ class MergedVolume:
         """Merge the `wanted` files of the source, as a service's mount asks. Returns the conflicts."""
         before, base, order = self._record, self._base_for(wanted, began_as), order_of(mount)
         found = merging.merge(base, wanted, self._tree, order if order.after == before.revision else Order())
+        for path in found.writes:
+            if merging.content_of(source.entry(path)) != merging.content_of(wanted[path]):
+                raise OSError(errno.EIO, "the image does not have the file that it lists", shown(path))
         if found.removals or found.writes:
             changed = (path for path in base.keys() | found.base.keys() if base.get(path) != found.base.get(path))
             self._write(replace(before, base=base, begun={path: found.base.get(path, "") for path in changed}))

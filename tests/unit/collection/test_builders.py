@@ -18,6 +18,12 @@ from swarm_agent.images.archive import EngineArchive
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.model import limits
+from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.volume.project_folders import folder_images
+from swarm_agent.worker.content import ContentCopies
+from swarm_agent.worker.engine_calls import Engine
+from swarm_agent.worker.merged_folders import MergedFolders
+from swarm_agent.worker.trees import Tree
 from swarm_cli.main import main
 from swarm_cli.project import deploy as deploy_verb
 from swarm_client.compose.build_context import Context
@@ -215,6 +221,40 @@ async def test_a_folder_is_sent_without_an_engine(upgraded, deploy, project, man
     assert file_in(manager, mount["Source"], "/content/line", tmp_path) == b"one"
 
 
+@pytest.mark.parametrize("stores", [(store, store) for store in STORES], ids=STORES)
+async def test_only_changed_files_of_a_folder_are_sent_and_merged(upgraded, deploy, project, manager, monkeypatch):
+    manager.load_image("localhost/tiny")
+    (project / "compose.yaml").write_text("services: {web: {image: localhost/tiny, volumes: ['./app:/app']}}")
+    monkeypatch.setattr("swarm_client.compose.content.MANY_FILES", 1)
+    monkeypatch.setattr("swarm_client.project.folder_layers.MOST_LAYERS", 3)
+    manager.docker("volume", "create", "shop.app")
+    volume, app = Tree(manager.folder / "data/volumes/shop.app/_data"), Tree(project / "app")
+
+    async def fetch(source):
+        return source.partition("@")[2]
+
+    async def deploy_edit(script):
+        await asyncio.to_thread(subprocess.run, ["sh", "-ec", script], cwd=app.root, check=True, umask=0o22)
+        size = sent(await deploy())
+        task = Task(id="t", spec=upgraded.store.view().all(Service)[0].spec.task_template)
+        async with Engine(str(manager.socket)) as engine:
+            copies, (image,) = ContentCopies(engine, list, fetch), folder_images(task.spec)
+            await MergedFolders(engine, copies).stage(task, fetch)
+            assert not await copies.has(task, image)
+            await MergedFolders(engine, copies).bring(task)
+            async with copies.untouched(task, image) as copy:  # as for content, and on an older agent
+                assert Tree(copy).listing() == volume.listing() == app.listing()
+            await copies.release()
+        return size
+
+    first = "mkdir -p d/e old/in; touch d/e/f d/g old/in/f; ln line same; chmod 700 d; chmod -R g-w ."
+    assert await deploy_edit(first) > BULK
+    assert await deploy_edit("echo 2 > d/e/f; rm -r old line; ln -s bulk 'ü %41'") < 3000
+    assert await deploy_edit("mkdir old; chmod +x d/g") < 3000
+    assert await deploy_edit("rm ü*") < 3000  # one layer replaces the last two
+    assert manager.docker("ps", "-aq") == ""
+
+
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):
     door.node.engines["other"] = laptop.socket
     await door.store.update(lambda tx: tx.create(make_node("other", "host2")))
@@ -326,6 +366,8 @@ async def test_a_key_gets_no_layer_of_another_stack(keyed, manager):
     assert await keyed.admin.call("POST", f"{API}/images/layers", asked) == (200, {"Present": 2})
     assert await keyed.call("POST", f"{API}/images/layers", asked) == (200, {"Present": 0})
     assert (await keyed.call("POST", f"{API}/images/layers", {**asked, "Stack": "blog2"}))[0] == 403
+    for stack, status in (("shop", 200), ("blog2", 403)):
+        assert (await keyed.call("GET", f"{API}/images/folder-base?stack={stack}&folder=app"))[0] == status
     theirs = json.dumps({"type": "layers", "diff_ids": layers})
     assert await put(keyed, f'{{"os":"linux","rootfs":{theirs}}}') == 409
     assert await put(keyed, f'{{"os":"linux","rootfs":{theirs}}}', [bytes(1024), bytes(2048)]) == 400

@@ -1,7 +1,8 @@
-"""What a deployment without changes imports, asks and runs. Each item costs every user time, many times a day."""
+"""What a deployment imports, asks, runs and reads. Each item costs every user time, many times a day."""
 
 import asyncio
 import json
+import os
 import subprocess
 import sys
 from collections import Counter
@@ -10,6 +11,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from swarm_agent.api import image_copies
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import load
+from swarm_client.compose.request import Request
+from swarm_client.compose.translation import translate
+from swarm_client.project import folder_layers
 from tests.support.deploying import environment
 from tests.support.labkit import run
 from tests.support.laptop import COMMIT
@@ -92,6 +98,39 @@ async def test_it_runs_git_for_few_questions(upgraded, project):
     await asyncio.to_thread(run, ["sh", "-c", f"git init --quiet && {COMMIT}"], cwd=project)
     programs = (await second_deployment(upgraded, project))["programs"]
     assert all(it.startswith("git ") for it in programs) and 0 < len(programs) <= 12, programs
+
+
+@pytest.mark.parametrize("mount", ["./site:/site", "./site:/site:ro"])
+def test_an_edit_reads_each_file_once_and_sends_one(project, monkeypatch, mount):
+    (project / "compose.yaml").write_text(f"services: {{web: {{image: web, volumes: ['{mount}']}}}}")
+    pages = [project / f"site/{number % 10}/{number}.html" for number in range(300)]
+    for page in pages:
+        page.parent.mkdir(parents=True, exist_ok=True)
+        page.write_text("old")
+
+    def read_folder():
+        request = Request([str(project / "compose.yaml")], str(project), "shop")
+        (build,) = translate(load(request, Findings())).builds.values()
+        return build.context
+
+    deployed, before = folder_layers.FolderLayer("", read_folder().listing, 900), pages[7].stat()
+    pages[7].write_text("new")
+    os.utime(pages[7], ns=(before.st_atime_ns, before.st_mtime_ns))
+    calls = Counter()
+    for name in ("open", "lstat"):
+        monkeypatch.setattr(os, name, count_page_calls(getattr(os, name), calls))
+    content = read_folder()
+    assert content.is_large
+    assert folder_layers.plan_layer([deployed], content.listing, content.sizes) == ([deployed], ["7", "7/7.html"])
+    assert calls == {"open": len(pages), "lstat": 2 * len(pages)}  # the search for Git LFS pointers has its own
+
+
+def count_page_calls(function, calls):
+    def call(path, *arguments, **options):
+        calls[function.__name__] += str(path).endswith(".html")
+        return function(path, *arguments, **options)
+
+    return call
 
 
 def kind_of(request):

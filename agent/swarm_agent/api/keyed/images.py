@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.access import images as rules
 from swarm_agent.access.calls import require_stack
 from swarm_agent.access.images import HostCopy, ImageVerdict
-from swarm_agent.api import calls, image_uploads, images
+from swarm_agent.api import calls, folder_base, image_uploads, images
 from swarm_agent.api.message import Request, Response, Stream, json_response
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, repository
 from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, concerning, message_of
@@ -200,6 +200,11 @@ async def count_layers(context: KeyedContext) -> Response:
     return await image_uploads.count_layers(context, partial(_may_build_on, context))
 
 
+async def describe_folder_base(context: KeyedContext) -> Response:
+    _require_repository(context, context.request.query.get("stack", ""))
+    return await folder_base.describe_base(context)
+
+
 async def upload(context: KeyedContext) -> Response:
     _require_repository(context, context.request.query.get("stack", ""))
     return await image_uploads.upload(context, partial(_may_build_on, context))
@@ -215,6 +220,7 @@ HANDLERS: dict[tuple[str, str], KeyedHandler] = {
     ("DELETE", "/images/{path}"): untag,
     ("GET", "/swarm-agent/v1/images"): list_hosts,
     ("POST", "/swarm-agent/v1/images/builds"): note_builds,
+    ("GET", "/swarm-agent/v1/images/folder-base"): describe_folder_base,
     ("POST", "/swarm-agent/v1/images/layers"): count_layers,
     ("PUT", "/swarm-agent/v1/images/uploads"): upload,
 }

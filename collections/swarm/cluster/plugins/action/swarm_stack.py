@@ -31,6 +31,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project
     LocalEngine,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder_taken import with_taken_images
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.folder_layers import pack_changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.origin import origin_of
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Stored,
@@ -183,8 +184,11 @@ class ActionModule(Declaring):
         try:
             while missing := result.get("missing_contexts"):  # another deployment may remove images between two calls
                 for digest in missing:
-                    if options.get("builder") == LOCAL:
-                        contexts[digest] = self._sent_image(builder, digest, present, folder)
+                    if base := self._find_folder_base(digest, options, task_vars):
+                        changes = pack_changes(self._builds[digest].context, base, is_whole)
+                        contexts[digest] = self._sent_image(changes, digest, folder)
+                    elif options.get("builder") == LOCAL:
+                        contexts[digest] = self._sent_image(builder.upload(digest, present), digest, folder)
                     else:
                         contexts[digest] = self._sent(digest, folder)
                 self._fixup_perms2([folder, *filter(None, contexts.values())])
@@ -204,10 +208,20 @@ class ActionModule(Declaring):
             raise ClientError(answer.get("msg"))
         return answer["layers_present"]
 
-    def _sent_image(self, builder, digest, present, folder):
+    def _find_folder_base(self, digest, options, task_vars):
+        """Ask the cluster for the image that a large folder's changes can be added to."""
+        path = options["desired"]["builds"][digest]["folder"]
+        if not path or options.get("builder") not in (None, LOCAL) or not self._builds[digest].context.is_large:
+            return {}
+        answer = super().execute({**options, "recall": True, "desired": {"folder": path}}, task_vars)
+        if "folder_base" not in answer:
+            raise ClientError(answer.get("msg"))
+        return answer["folder_base"]
+
+    def _sent_image(self, packing, digest, folder):
         """Build an image on the controller, and copy its upload to the host. Returns its path there."""
         path = self._connection._shell.join_path(folder, f"{digest}.upload")
-        with builder.upload(digest, present) as upload:
+        with packing as upload:
             self._transfer_file(upload.name, path)
         return path
 

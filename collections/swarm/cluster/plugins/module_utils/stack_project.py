@@ -16,6 +16,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hidden_diff
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
+    find_folder_base,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.project_folders import (
     DATA,
     MERGED,
@@ -94,7 +97,9 @@ class Recall(Declaration):
     """Answers the controller's question before it translates the files."""
 
     def result(self) -> Json:
-        """Return the deployed folders' kinds, the stored variables, or how many layers of an image the cluster has."""
+        """Return the deployed folders' kinds, the stored variables, or what the cluster has of an image."""
+        if path := (self.params["desired"] or {}).get("folder"):
+            return {"folder_base": find_folder_base(self.client, self.params["name"], path)}
         if (layers := (self.params["desired"] or {}).get("layers")) is not None:
             return {"layers_present": layers_present(self.client, self.params["name"], layers)}
         if (self.params["desired"] or {}).get("variables"):
@@ -215,7 +220,7 @@ class Stack(Declaration):
 
     def build(self, digest: str, arguments: list[str]) -> str:
         """Run the host's docker CLI, or pass on what the controller has built."""
-        if self._options.builder == LOCAL:
+        if self._options.builder == LOCAL or self.params["contexts"][digest].endswith(".upload"):
             with open(self.params["contexts"][digest], "rb") as file:
                 upload(self.params["socket"], self._desired.name, digest, file)
             return ""

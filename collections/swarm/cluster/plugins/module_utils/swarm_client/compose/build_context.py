@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
-import io
 import os
 import posixpath
 import re
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import cached_property
 from typing import IO, TYPE_CHECKING
 
 if TYPE_CHECKING:
-    import tarfile
+    from .context_archive import ArchiveWriter
 
+_CHUNK = 1 << 16  # bytes
 _TOKEN = re.compile(r"\*\*/?|\[\^?[^\]]+\]|\\.|.", re.DOTALL)
 _WILDCARDS = {"**/": "(.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _OF_ONE_CLONE = re.compile(r"(^|/)\.git/(?!(HEAD|packed-refs|shallow)$|refs/)")
@@ -89,24 +90,42 @@ def find_mask(project: str) -> int:
     return stat.S_IWGRP | stat.S_IWOTH if is_open else 0
 
 
-def read_mode(path: str, mask: int) -> int:
-    """Return the mode that a digest takes for a path. macOS applies the umask to links too. Raises OSError."""
-    mode = os.lstat(path).st_mode
-    return stat.S_IFLNK | 0o777 if stat.S_ISLNK(mode) else without_umask(mode & ~mask)
+def read_content(path: str, mode: int) -> str:
+    """Return a file's SHA-256, a link's target, or "" for a folder. Raises OSError.
+
+    Each deployment reads each file, because sizes and times can hide a change."""
+    if not stat.S_ISREG(mode):
+        return os.readlink(path) if stat.S_ISLNK(mode) else ""
+    digest, descriptor = hashlib.sha256(), os.open(path, os.O_RDONLY)
+    try:
+        while chunk := os.read(descriptor, _CHUNK):  # hashlib.file_digest clears 256 KiB for each file
+            digest.update(chunk)
+    finally:
+        os.close(descriptor)
+    return digest.hexdigest()
 
 
-def digest_of(folder: str, paths: Sequence[str], more: bytes, mask: int) -> str:
-    """Hash the names, modes and contents of these paths. Raises OSError."""
+def hash_files(files: Iterable[tuple[str, int, str]], more: bytes, mask: int) -> str:
+    """Hash these names, modes and contents. A link's mode does not count, because macOS applies the umask to it."""
     total = hashlib.sha256(more)
-    for path in paths:
-        full = os.path.join(folder, path)
-        mode = read_mode(full, mask)
-        content = os.readlink(full) if stat.S_ISLNK(mode) else ""
-        if stat.S_ISREG(mode):
-            with open(full, "rb") as file:
-                content = hashlib.file_digest(file, "sha256").hexdigest()
-        total.update(os.fsencode(f"\0{path}\0{mode}\0{content}"))
+    for path, mode, content in files:
+        portable = stat.S_IFLNK | 0o777 if stat.S_ISLNK(mode) else without_umask(mode & ~mask)
+        total.update(os.fsencode(f"\0{path}\0{portable}\0{content}"))
     return total.hexdigest()
+
+
+@contextlib.contextmanager
+def open_archive(target: IO[bytes], choose_mode: Callable[[int], int]) -> Iterator[ArchiveWriter]:
+    """Yield the writer of a compressed tar archive."""
+    # These are slow to load, and most deployments pack nothing.
+    import gzip
+
+    from .context_archive import ArchiveWriter
+
+    with gzip.GzipFile("", "wb", 1, target) as compressed:
+        archive = ArchiveWriter(compressed.write, choose_mode)
+        yield archive
+        archive.write_end()
 
 
 @dataclass(frozen=True)
@@ -127,23 +146,17 @@ class Context:
 
     def digest(self) -> str:
         """Hash everything that a build can see. Of a repository, its branches and tags count."""
-        return digest_of(self.folder, [it for it in self.paths if not _OF_ONE_CLONE.search(it)], self.recipe, self.mask)
+        counted = (path for path in self.paths if not _OF_ONE_CLONE.search(path))
+        return hash_files(map(self._read_file, counted), self.recipe, self.mask)
+
+    def _read_file(self, path: str) -> tuple[str, int, str]:
+        full = os.path.join(self.folder, path)
+        mode = os.lstat(full).st_mode
+        return path, mode, read_content(full, mode)
 
     def pack(self, target: IO[bytes]) -> None:
         """Write the context as a compressed tar archive."""
-        import tarfile  # slow to load, and most deployments pack nothing
-
-        normalize = partial(normalize_entry, mask=self.mask)
-        with tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as archive:
+        with open_archive(target, lambda mode: stat.S_IMODE(mode) & ~self.mask) as archive:
             for path in self.paths:
-                archive.add(os.path.join(self.folder, path), path, recursive=False, filter=normalize)
-            entry = tarfile.TarInfo(self.dockerfile)
-            entry.size = len(self.recipe)
-            archive.addfile(entry, io.BytesIO(self.recipe))
-
-
-def normalize_entry(entry: tarfile.TarInfo, mask: int) -> tarfile.TarInfo:
-    """Remove the owner and the permissions that come from the user's machine."""
-    entry.mode = 0o777 if entry.issym() else entry.mode & ~mask
-    entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
-    return entry
+                archive.add_path(os.path.join(self.folder, path), path)
+            archive.add_bytes(self.dockerfile, self.recipe)

@@ -1,4 +1,4 @@
-"""Lists, hashes and packs the files that travel in an image. `docker import` makes the image from the archive."""
+"""Lists, hashes and packs the files that travel in an image."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ import os
 import posixpath
 import re
 import stat
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import PurePosixPath
-from typing import IO, TYPE_CHECKING
+from typing import IO
 from urllib.parse import quote
 
-from .build_context import Rule, digest_of, normalize_entry, read_mode, rules_of, walk, without_umask
-
-if TYPE_CHECKING:
-    import tarfile
+from .build_context import Rule, hash_files, open_archive, read_content, rules_of, walk, without_umask
 
 MOST_FILES, MOST_BYTES = 200_000, 4 * 2**30
 """Limits for one folder. Each task gets a copy."""
 ROOT = "content"  # where agents expect the files
+MANY_FILES, MANY_BYTES = 200, 2**20
+"""Beyond either, only the changes of a folder are sent."""
+MOUNT_POINT = "755:d"  # its entry in a listing
 
 
 class TooLarge(ValueError):
@@ -33,26 +33,30 @@ class CannotTravel(ValueError):
     """An image cannot carry one of the files, which the message names."""
 
 
-def _limited(folder: str, found: Iterable[str]) -> list[str]:
-    paths, size = [], 0
+def _read_statuses(folder: str, found: Iterable[str]) -> dict[str, os.stat_result]:
+    statuses, size = {}, 0
     for path in found:
         if os.path.basename(path).startswith(".wh."):
             raise CannotTravel(
                 f"cannot send {path}: in an image, a name that begins with .wh. deletes a file; rename it"
             )
-        paths.append(path)
-        size += os.lstat(os.path.join(folder, path)).st_size
-        if len(paths) > MOST_FILES or size > MOST_BYTES:
+        statuses[path] = os.lstat(os.path.join(folder, path))
+        size += statuses[path].st_size
+        if len(statuses) > MOST_FILES or size > MOST_BYTES:
             raise TooLarge(f"{MOST_FILES:,} files or {MOST_BYTES >> 30} GiB")
-    return paths
+    return {".": os.stat(folder), **statuses}
+
+
+def _add_parents(paths: Iterable[str]) -> set[str]:
+    return {str(it) for path in map(PurePosixPath, paths) for it in (path, *path.parents)}
 
 
 @dataclass(frozen=True)
 class Content:
-    """`paths` in `folder`, and empty folders for the mounts inside it. Methods raise OSError."""
+    """Paths in `folder`, and empty folders for the mounts inside it. Methods raise OSError."""
 
     folder: str
-    paths: Sequence[str]
+    statuses: Mapping[str, os.stat_result]  # by path; the first is "."
     mount_points: Sequence[str] = ()
     mask: int = 0  # from build_context.find_mask
 
@@ -62,32 +66,55 @@ class Content:
         source, exact = os.path.realpath(source), (*mount_points, *left_out)
         rules = [*rules_of("**/.git"), *(Rule(path, True, re.compile(re.escape(path))) for path in exact)]
         folder, file = (source, "") if os.path.isdir(source) else os.path.split(source)
-        paths = _limited(folder, [file] if file else walk(folder, rules))
-        return cls(folder, [".", *paths], sorted(mount_points), mask)
+        return cls(folder, _read_statuses(folder, [file] if file else walk(folder, rules)), sorted(mount_points), mask)
+
+    @cached_property
+    def paths(self) -> list[str]:
+        return list(self.statuses)
+
+    @cached_property
+    def _files(self) -> list[tuple[str, int, str]]:
+        """The path, the mode and the content of each file."""
+        modes = ((path, status.st_mode) for path, status in self.statuses.items())
+        return [(path, mode, read_content(os.path.join(self.folder, path), mode)) for path, mode in modes]
+
+    @cached_property
+    def listing(self) -> dict[str, str]:
+        """The files in the form of the agent's model/volume/merged_folders.py."""
+        entries = {path: self.format_entry(mode, content) for path, mode, content in self._files[1:]}
+        entries |= dict.fromkeys(sorted(_add_parents(self.mount_points) - self.statuses.keys()), MOUNT_POINT)
+        return {quote(os.fsencode(path)): entry for path, entry in entries.items()}
+
+    @cached_property
+    def sizes(self) -> dict[str, int]:
+        """The bytes of each file, by its path in the listing."""
+        return {quote(os.fsencode(path)): it.st_size for path, it in self.statuses.items() if stat.S_ISREG(it.st_mode)}
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.sizes) > MANY_FILES or sum(self.sizes.values()) > MANY_BYTES
+
+    def choose_mode(self, mode: int) -> int:
+        """Return the permissions that a file or folder has in the image."""
+        return stat.S_IMODE(mode) & ~self.mask
+
+    def format_entry(self, mode: int, content: str) -> str:
+        """Return a listing's entry. `content` is as `read_content` returns it."""
+        if stat.S_ISLNK(mode):
+            return f"777:l{hashlib.sha256(os.fsencode(content)).hexdigest()[:32]}"
+        return f"{self.choose_mode(mode):o}:{'d' if stat.S_ISDIR(mode) else 'f'}{content[:32]}"
 
     def digest(self, path: str) -> str:
         """Two folders of a project never share an image, because a task's writes to one must not show in the other."""
-        return digest_of(self.folder, self.paths, ascii((path, self.mount_points)).encode(), self.mask)[:16]
+        return hash_files(self._files, ascii((path, self.mount_points)).encode(), self.mask)[:16]
 
     def pack(self, target: IO[bytes]) -> None:
-        """Write a compressed tar archive."""
-        import tarfile  # slow to load, and most deployments pack nothing
-
-        with tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as archive:
+        """Write a compressed tar archive for `docker import`."""
+        with open_archive(target, self.choose_mode) as archive:
             for path in self.paths:
-                name = posixpath.normpath(f"{ROOT}/{path}")
-                archive.add(os.path.join(self.folder, path), name, recursive=False, filter=self._packed)
+                archive.add_path(os.path.join(self.folder, path), posixpath.normpath(f"{ROOT}/{path}"))
             for path in self.mount_points:
-                entry = tarfile.TarInfo(f"{ROOT}/{path}")
-                entry.type, entry.mode = tarfile.DIRTYPE, 0o755
-                archive.addfile(entry)
-
-    def _packed(self, entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        return normalize_entry(entry, self.mask)
-
-
-def _even(mode: int) -> int:
-    return without_umask(mode) & 0o777
+                archive.add_folder(f"{ROOT}/{path}")
 
 
 @dataclass(frozen=True)
@@ -98,30 +125,11 @@ class MergedFiles(Content):
     def among(cls, source: str, paths: Sequence[str], mount_points: Sequence[str], mask: int) -> MergedFiles:
         """These paths of a folder. Raises TooLarge, CannotTravel."""
         folder = os.path.realpath(source)
-        needed = {str(it) for path in map(PurePosixPath, mount_points) for it in (path, *path.parents)}
-        return cls(folder, [".", *_limited(folder, paths)], sorted(needed - {".", *paths}), mask)
+        return cls(folder, _read_statuses(folder, paths), sorted(_add_parents(mount_points) - {".", *paths}), mask)
 
-    @cached_property
-    def listing(self) -> dict[str, str]:
-        """The files in the form of the agent's model/volume/merged_folders.py."""
-        entries = {path: _entry(os.path.join(self.folder, path), self.mask) for path in self.paths[1:]}
-        entries |= dict.fromkeys(self.mount_points, "755:d")
-        return {quote(os.fsencode(path)): entry for path, entry in entries.items()}
+    def choose_mode(self, mode: int) -> int:
+        return without_umask(mode & ~self.mask) & 0o777
 
     def digest(self, path: str) -> str:
         """It is the same for every checkout of these files."""
         return hashlib.sha256(json.dumps([path, self.listing], sort_keys=True).encode()).hexdigest()[:16]
-
-    def _packed(self, entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        entry.mode = _even(entry.mode)
-        return normalize_entry(entry, self.mask)
-
-
-def _entry(path: str, mask: int) -> str:
-    mode = read_mode(path, mask)
-    if stat.S_ISLNK(mode):
-        return f"777:l{hashlib.sha256(os.fsencode(os.readlink(path))).hexdigest()[:32]}"
-    if stat.S_ISDIR(mode):
-        return f"{_even(mode):o}:d"
-    with open(path, "rb") as file:
-        return f"{_even(mode):o}:f{hashlib.file_digest(file, 'sha256').hexdigest()[:32]}"

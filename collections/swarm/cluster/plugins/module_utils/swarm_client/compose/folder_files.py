@@ -91,7 +91,7 @@ class _Known:
     """The paths below a folder that its repository tracks or would add, with their folders."""
 
     def __init__(self, folder: str) -> None:
-        self._folder = folder
+        self._folder, self._prefix = folder, os.path.join(folder, "")
         self.paths: set[str] = set()
         for name in _git(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"):
             path = posixpath.normpath(unicodedata.normalize("NFC", name))  # as git does on macOS
@@ -101,7 +101,7 @@ class _Known:
 
     def has(self, path: str) -> bool:
         """Whether git has this absolute path."""
-        return unicodedata.normalize("NFC", os.path.relpath(path, self._folder)) in self.paths
+        return unicodedata.normalize("NFC", path.removeprefix(self._prefix)) in self.paths
 
     def ignores(self, path: str) -> bool:
         """Whether a rule names this absolute path."""

@@ -17,7 +17,9 @@ from ..api.client import Client
 from ..api.errors import ClientError, Kind
 from ..api.waits import explain_wait
 from ..compose.builds import Build
+from ..compose.content import Content
 from ..compose.translation import Translation
+from ..deploy.data.folder_reading import find_folder_base
 from ..deploy.data.project_folders import shown
 from ..deploy.desired import LOCAL, Desired, Options
 from ..deploy.image.build_host import socket_of_host
@@ -27,8 +29,11 @@ from ..rules.words import size_text
 from ..transport.manager import Manager
 from .build_platform import set_platform
 from .build_steps import BuildSteps
-from .builder import LocalBuilder, LocalEngine, Present, packed, without_endpoint
+from .builder import LocalBuilder, LocalEngine, packed, without_endpoint
 from .builder_taken import with_taken_images
+
+Pack = Callable[[bool], contextlib.AbstractContextManager[IO[bytes]]]
+"""Makes an upload. With True, the upload has all layers."""
 
 
 class BuildLog(Protocol):
@@ -99,8 +104,8 @@ class Building:
         recipe = self._desired.builds[digest]
         subject = shown(recipe["folder"]) if recipe["folder"] else recipe["tags"][0]
         self._output.heading(f"{'Sending' if recipe['folder'] or 'taken' in recipe else 'Building'} {subject}")
-        if self._options.builder == LOCAL:
-            self._send(digest)
+        if pack := self._choose_upload(digest):
+            self._send(digest, pack)
             return ""
         build, path = self._builds[digest], self._options.builder_socket
         engine = [f"--host=unix://{path}"] if path else self._find_manager().docker_options()
@@ -113,16 +118,30 @@ class Building:
     def _local(self) -> LocalBuilder:
         return LocalBuilder(self._engine, self._desired.builds, self._builds, self._run, self._options.pull_bases)
 
-    def _send(self, digest: str) -> None:
+    def _choose_upload(self, digest: str) -> Pack | None:
+        """Return what packs a build's upload, or None if a host's engine makes the image."""
+        client, stack, build = self._find_manager().client, self._desired.name, self._builds.get(digest)
+        content = build.context if build and not self._options.builder_socket else None
+        if isinstance(content, Content) and content.is_large:
+            from .folder_layers import pack_changes  # slow to load
+
+            if base := find_folder_base(client, stack, self._desired.builds[digest]["folder"]):
+                return partial(pack_changes, content, base)
+        if self._options.builder != LOCAL:
+            return None
+        present = partial(layers_present, client, stack)
+        return lambda is_whole: self._local.upload(digest, (lambda _layers: 0) if is_whole else present)
+
+    def _send(self, digest: str, pack: Pack) -> None:
         try:
-            self._upload(digest, partial(layers_present, self._find_manager().client, self._desired.name))
+            self._upload(digest, pack, is_whole=False)
         except ClientError as error:
             if error.kind != Kind.NEEDS_ALL_LAYERS:
                 raise
-            self._upload(digest, lambda _layers: 0)
+            self._upload(digest, pack, is_whole=True)
 
-    def _upload(self, digest: str, present: Present) -> None:
-        with self._local.upload(digest, present) as file:
+    def _upload(self, digest: str, pack: Pack, *, is_whole: bool) -> None:
+        with pack(is_whole) as file:
             with explain_wait(self._output.line, "Sending the layers that the cluster lacks."):
                 upload(self._find_manager().socket, self._desired.name, digest, file)
             self._output.line(f"Sent {size_text(file.tell())}.")

@@ -25,6 +25,16 @@ def _on(node: str, call: str) -> str:
     return f"/swarm-agent/v1/nodes/{node}/{call}"
 
 
+def find_folder_base(client: Client, stack: str, path: str) -> Json:
+    """Return the manager's description of the image that a stack has for a folder. An older manager gives none."""
+    try:
+        return dict(client.get("/swarm-agent/v1/images/folder-base", stack=stack, folder=path))
+    except ApiError as error:
+        if error.status not in (403, 404):  # an access key gets 403 for an unknown call
+            raise
+        return {}
+
+
 def find_host(volume: str, state: State) -> str:
     """Return the id of a volume's node, or "". One that is not managed is where a task uses it."""
     owner = next((it["NodeID"] for it in state.volumes if it["Name"] == volume), "")

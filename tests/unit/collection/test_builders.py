@@ -31,6 +31,7 @@ from swarm_client.deploy import reading
 from swarm_client.project.builder import LocalEngine
 from tests.support import private_engine, programs
 from tests.support.labkit import ROOT
+from tests.support.waiting import until
 from tests.unit.api.keyed_kit import API, open_keyed, service
 from tests.unit.api.kit import NODE_ID, make_node, open_door
 
@@ -253,6 +254,35 @@ async def test_only_changed_files_of_a_folder_are_sent_and_merged(upgraded, depl
     assert await deploy_edit("mkdir old; chmod +x d/g") < 3000
     assert await deploy_edit("rm ü*") < 3000  # one layer replaces the last two
     assert manager.docker("ps", "-aq") == ""
+
+
+async def test_the_module_adds_a_layer_to_a_folders_image(upgraded, deploy, project, manager, tmp_path):
+    manager.load_image("localhost/tiny")
+    (project / "app/bulk").write_bytes(bytes(2 << 20))
+    (project / "compose.yaml").write_text("services: {web: {image: localhost/tiny, volumes: ['./app:/app:ro']}}")
+    await deploy()
+    (project / "app/line").write_text("two")
+    stack = {"name": "shop", "file": str(project / "compose.yaml"), "mode": "compose", "socket": str(upgraded.path)}
+    task = {"swarm.cluster.swarm_stack": {**stack, "wait": False}}
+    (tmp_path / "play.yml").write_text(json.dumps([{"hosts": "localhost", "gather_facts": False, "tasks": [task]}]))
+    command = [sys.executable, "-m", "ansible", "playbook", "-i", ",", tmp_path / "play.yml"]
+    done = await asyncio.to_thread(subprocess.run, command, cwd=ROOT, input="", capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    (image,) = folder_images(upgraded.store.view().all(Service)[0].spec.task_template)
+    assert list(json.loads(file_in(manager, image, "/listings/1.json", tmp_path))["Files"]) == ["line"]
+
+
+async def test_the_second_plan_does_not_wait_for_the_note_of_a_build(deploy, door, monkeypatch):
+    plans, services_at_note = [], []
+
+    async def note(_note):
+        await until(lambda: len(plans) == 2)
+        services_at_note.append(door.store.view().all(Service))
+
+    monkeypatch.setattr(deploy_verb._Terminal, "planned", lambda _terminal, plan: plans.append(plan))
+    monkeypatch.setattr(door.node.image_upkeep, "note", note)
+    await deploy()
+    assert services_at_note == [[]]
 
 
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):

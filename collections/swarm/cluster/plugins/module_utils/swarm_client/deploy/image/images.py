@@ -12,6 +12,7 @@ import contextlib
 import graphlib
 import json
 import re
+import threading
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -94,6 +95,7 @@ class BuiltImages:
         order = graphlib.TopologicalSorter({digest: it["bases"] for digest, it in desired.builds.items()})
         self._builds = {digest: desired.builds[digest] for digest in order.static_order()}
         self._former: dict[str, Json | None] = {}  # the image that each name had before this run
+        self._noting: threading.Thread | None = None
         self.found: dict[str, Json] = {}
 
     def look_up(self, in_use: set[str], suits: Callable[[str, Json], bool]) -> None:
@@ -154,7 +156,8 @@ class BuiltImages:
         return next(({"Id": host["ID"]} for host in hosts if host.get("ID") in ids), None)
 
     def build(self, builder: Builder, tell: Tell = tell_nobody) -> None:
-        """Build the missing images, each after its bases, and give all local ones their names."""
+        """Build the missing images, each after its bases, and give all local ones their names. The note about the last
+        build may still be under way; see `await_note`."""
         if self.found:
             self.note()  # an old build that is wanted again must stay
         for digest in self._builds:
@@ -183,6 +186,7 @@ class BuiltImages:
 
     def _run(self, builder: Builder, digest: str) -> None:
         """Only its output tells which unnamed images the classic builder has made. A failed build leaves cache too."""
+        self.await_note()
         began, output = time.monotonic(), ""
         try:
             output = builder(digest, self._command(digest)) or ""
@@ -192,7 +196,7 @@ class BuiltImages:
             output = error.output
             raise
         finally:
-            self.note(
+            self._begin_note(
                 Seconds=0 if self._builds[digest]["folder"] or self._is_local else time.monotonic() - began,
                 Steps=re.findall(r"(?m) ---> ([0-9a-f]{12})$", output),
                 Result=self.found.get(digest, {}).get("Id", ""),
@@ -222,13 +226,28 @@ class BuiltImages:
 
     def note(self, **more: object) -> None:
         """Tell the agent which builds are current. It removes the earlier ones when nothing needs them."""
+        self._begin_note(**more)
+        self.await_note()
+
+    def await_note(self) -> None:
+        """Wait until the agent has the last note. It lists all images for that, which the next plan need not await."""
+        if self._noting is not None:
+            self._noting.join()
+
+    def _begin_note(self, **more: object) -> None:
+        self.await_note()
         images: dict[str, list[str]] = {}
         for digest, image in self.found.items():
             names = map(image_name, self._builds[digest]["tags"])
             images.setdefault(image["Id"], []).extend(name for name in names if name in self._former)
         host = self._client if "Pulled" in more else self._engine
-        with contextlib.suppress(ClientError):  # as from an older agent; a later note covers these builds too
-            host.post("/swarm-agent/v1/images/builds", {"Stack": self._stack, "Images": images, **more})
+
+        def send_note() -> None:
+            with contextlib.suppress(ClientError):  # as from an older agent; a later note covers these builds too
+                host.post("/swarm-agent/v1/images/builds", {"Stack": self._stack, "Images": images, **more})
+
+        self._noting = threading.Thread(target=send_note, daemon=True)
+        self._noting.start()
 
 
 def list_image_hosts(client: Client, image: str) -> list[Json]:

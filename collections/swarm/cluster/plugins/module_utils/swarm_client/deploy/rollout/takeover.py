@@ -40,7 +40,10 @@ class Takeover:
                 if self.is_due():
                     self._await_host_states()
                     prepare()
-                result = step()
+                try:
+                    result = step()
+                finally:
+                    self._images.await_note()  # it may be the request that notices a failover
             except ClientError:
                 if not self.is_due():
                     raise

@@ -69,7 +69,7 @@ class DiskReserve:
                         devices.add(device)
                         self._keep_folder(entry, place / NAME)
                 except OSError as error:  # a full or failed disk is reported as a problem of its own
-                    log.debug("cannot keep the reserve in %s: %s", place, error)
+                    log.debug("cannot keep the disk reserve in %s: %s", place, error)
 
     def _keep_folder(self, entry: Path, folder: Path) -> None:
         with contextlib.suppress(FileNotFoundError):
@@ -164,10 +164,10 @@ class DiskReserve:
                 return max(count, 0) * PIECE
             freed = self._free(folder, count) * PIECE
         except OSError as error:
-            log.warning("cannot free the reserve in %s: %s", folder, error)
+            log.warning("cannot free the disk reserve in %s: %s", folder, error)
             return 0
         if freed:
-            log.warning("freed %d MB of the reserve in %s", freed // 10**6, folder.resolve())
+            log.warning("freed %d MB of the disk reserve in %s", freed // 10**6, folder.resolve())
         return freed
 
     def _free(self, folder: Path, count: int) -> int:

@@ -34,19 +34,21 @@ ADVICE = {
     "security": GrantAdvice("Remove it from `security_opt`", "weaken the confinement of its containers with {}"),
     "sysctl": GrantAdvice("Remove it from `sysctls`", "set the kernel parameter {} to any value"),
     "ulimit": GrantAdvice("Remove it from `ulimits`", "raise the limit {} at the cost of a host's other processes"),
-    "oom-score": GrantAdvice("Remove `oom_score_adj`", "make other stacks' processes die first when memory runs out"),
+    "oom-score": GrantAdvice(
+        "Remove `oom_score_adj`", "make the kernel kill other stacks' processes first when memory runs out"
+    ),
     "log-driver": GrantAdvice("Remove `logging`", "make the hosts' engines send any text through that log driver"),
     "volume-driver": GrantAdvice(
-        "Remove `driver` and `driver_opts`", "read, change and delete all data that these options lead to"
+        "Remove `driver` and `driver_opts`", "read, change and delete all data that these options give access to"
     ),
     "network-option": GrantAdvice("Remove it from `driver_opts`", "set the network option {} to any value"),
     "dns": GrantAdvice("Remove it from `dns`", "query the DNS server at {} on every host"),
     "subnet": GrantAdvice("Remove `ipam`", "hide the real machines in {} from the hosts and all their tasks"),
     "attachable": GrantAdvice("Remove `attachable`", "open network {} to plain containers on every host"),
     "port": GrantAdvice(
-        "Choose another one from 1024 on, or use a route", "take the traffic to port {} from whatever listens there"
+        "Choose another port, 1024 or higher, or use a route", "take the traffic to port {} from whatever listens there"
     ),
-    "host": GrantAdvice("Choose another one", "answer requests for {}, and read their cookies"),
+    "host": GrantAdvice("Choose another name", "answer requests for {}, and read their cookies"),
     "network": GrantAdvice(
         "To get a network of this stack, remove its `name` and `external`, or rename it",
         "connect to every port of every task on network {}",
@@ -65,13 +67,14 @@ ADVICE = {
     "image": GrantAdvice("Build the image in this project", "read all files of the cluster's images of {}"),
     "registry": GrantAdvice("Log in to that registry", "send the stored registry logins of its services to {}"),
     "name": GrantAdvice(
-        "Remove `name`, or choose another name", "take the name {}, so that others who use that name get its object"
+        "Remove `name`, or choose another name",
+        "take the name {}, so that others who use that name get this stack's object",
     ),
     "label": GrantAdvice("Remove the label", "set the label {}, on which other tools may act"),
     "backup-repository": GrantAdvice(
         "Use the repository `cluster`, or another one of your own", "make the agents write to {} as root"
     ),
-    "retention": GrantAdvice("Keep the present retention", "delete backups of volume {} by a shorter retention"),
+    "retention": GrantAdvice("Keep the current retention", "delete backups of volume {} by a shorter retention"),
 }
 _OF_ENGINES = {
     "network=host": GrantAdvice("Remove `network_mode`", "listen on all ports of a host, and reach its loopback"),

@@ -27,7 +27,7 @@ def _mounts(subject: Checked, mounts: list[specs.Mount]) -> Found:
     for mount in mounts:
         kind = mount.type.lower() or "bind"
         if not is_predictable(mount.source):
-            yield never(f"the source of the mount at {mount.target} is a template that can give any text")
+            yield never(f"the source of the mount at {mount.target} is a template that can expand to any text")
         elif kind == "bind":
             yield from host.bind(mount)
         elif kind == CONTENT:

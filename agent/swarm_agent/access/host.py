@@ -84,7 +84,9 @@ def ulimits(_subject: Checked, limits: list[Ulimit]) -> Found:
 
 def oom_score(_subject: Checked, score: int) -> Found:
     if score < 0:
-        yield Privilege("oom-score", str(score), "the service lets other processes die first when memory runs out")
+        yield Privilege(
+            "oom-score", str(score), "the service makes the kernel kill other processes first when memory runs out"
+        )
 
 
 def generic_resources(_subject: Checked, resources: list[GenericResource]) -> Found:
@@ -100,7 +102,7 @@ def nameservers(_subject: Checked, servers: list[str]) -> Found:
         address = ipaddress.ip_address(server)
         address = getattr(address, "ipv4_mapped", None) or address
         if address.is_loopback or address.is_unspecified:
-            yield Privilege("dns", server, f"the service asks the host's own DNS server {server}")
+            yield Privilege("dns", server, f"the service queries the host's own DNS server {server}")
 
 
 def devices(_subject: Checked, text: str) -> Found:
@@ -163,7 +165,7 @@ def volume_driver(mount: Mount) -> Found:
     if driver is None or (driver.name in ("", "local") and not driver.options):
         return
     if not all(map(is_predictable, driver.options.values())):
-        yield never(f"an option of the volume at {mount.target} is a template that can give any text")
+        yield never(f"an option of the volume at {mount.target} is a template that can expand to any text")
     cause = f"the volume at {mount.target} has a driver or options"
     yield Privilege("volume-driver", _as_text(driver.name or "local", driver.options), cause)
 

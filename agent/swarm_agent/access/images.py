@@ -84,7 +84,7 @@ def refusal(grant: Grant, reference: str) -> str:
     if not _REFERENCE.fullmatch(reference) or _ID.fullmatch(repository(name)):
         return f"{reference!r:.200} is not the name of an image"
     if name.startswith(BUILDS) and not is_own(grant, name) and not _is_allowed(grant, name):
-        return f"image {name} is not of stack {', '.join(grant.stacks)}"
+        return f"image {name} does not belong to stack {', '.join(grant.stacks)}"
     return ""
 
 

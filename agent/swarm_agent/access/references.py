@@ -39,7 +39,7 @@ _NEAR_HOST = re.compile(r"(.*\.)?localhost\.?|(0|127|169\.254)\.[0-9.]+|0x[0-9a-
 
 def _foreign(subject: Checked, kind: str, name: str, owner: str, extent: str = "") -> Found:
     if owner != subject.stack:
-        cause = f"{kind.removesuffix('-ro')} {name} is not of stack {subject.stack}"
+        cause = f"{kind.removesuffix('-ro')} {name} does not belong to stack {subject.stack}"
         yield Privilege(kind, name, cause, extent, owner)
 
 
@@ -133,7 +133,12 @@ def volume(subject: Checked, mount: Mount, *, has_driver: bool) -> Found:
     has_labels = mount.volume_options is not None and bool(mount.volume_options.labels)
     kind = "volume-ro" if mount.read_only and not has_labels else "volume"  # labels claim it, and bring files into it
     if ".Node.Hostname" in mount.source:
-        yield Privilege(kind, mount.source, f"volume {mount.source} may be any stack's on some host", names.first)
+        yield Privilege(
+            kind,
+            mount.source,
+            f"volume {mount.source} has a hostname in its name, so it could be another stack's volume",
+            names.first,
+        )
     for name in owners.expand_names(names):
         owner = owners.volume(name)
         if owner is None:
@@ -228,7 +233,7 @@ def ports(subject: Checked, given: list[PortConfig]) -> Found:
         elif any(value in node.description.ports for node in subject.owners.reader.all(Node)):
             yield Privilege("port", value, f"a program of a host listens on port {value}", extent)
         for owner in subject.owners.ports.get((number, protocol), set()) - {subject.stack}:
-            cause = f"port {value} is taken, and services share one only in host mode or by address"
+            cause = f"port {value} is taken, and services can share a port only in host mode or by address"
             yield Privilege("port", value, cause, extent, owner)
 
 
@@ -241,7 +246,7 @@ def routing(subject: Checked, _text: str) -> Found:
         if host.startswith("*"):
             yield Privilege("host", host, f"the name {host} is a wildcard", path)
         for owner in subject.owners.host_name(host) - {subject.stack}:
-            cause = f"the name {host} is taken, and no two routes have the same name and path"
+            cause = f"the name {host} is taken, and two routes cannot have the same name and path"
             yield Privilege("host", host, cause, path, owner)
     for name in {*wanted.secrets, *(route.rules.basic_auth for route in wanted.routes)} - {""}:
         yield from in_label(subject, Secret, name)

@@ -60,7 +60,9 @@ def check_aliases(subject: Checked) -> Found:
             remedy = "Remove the network's `name` and `external`, or rename the service or the alias"
             yield Privilege(BY_ADMINISTRATOR, f"the alias {value}", f"{cause}. {remedy}", owner=owner)
         elif subject.stack == stack_of(reader, network):
-            remedy = "Rename the service or the alias, or ask an administrator to take the other one off the network"
+            remedy = (
+                "Rename the service or the alias, or ask an administrator to remove the other service from the network"
+            )
             yield Privilege(BY_ADMINISTRATOR, f"the alias {value}", f"{cause}. {remedy}", owner=owner)
         else:
             yield Privilege("alias", value, cause, owner=owner)

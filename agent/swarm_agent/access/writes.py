@@ -69,7 +69,9 @@ class UsedByOthers(Forbidden):
     kind = "used-by-others"
 
     def __init__(self, obj: Network | Secret | Config) -> None:
-        super().__init__(f"{obj.KIND} {obj.spec.name} stays, because something outside this key's stacks uses it")
+        super().__init__(
+            f"{obj.KIND} {obj.spec.name} was not removed, because something outside this key's stacks uses it"
+        )
 
 
 def transact(grant: Grant, tx: Tx, fn: Callable[[Tx], R]) -> R:
@@ -128,17 +130,21 @@ def check_writes(grant: Grant, before: Owners, tx: Tx) -> None:
 def _lacking(grant: Grant, owners: Owners, old: Any, new: Any) -> list[Privilege]:
     reader, kind = owners.reader, type(new if new is not None else old)
     if grant.role != "deploy":
-        return [never(f"the role {grant.role} changes nothing")]
+        return [never(f"the role {grant.role} is read-only")]
     if kind is Retired and new is None and _only_kept_for(grant, reader, old):
         return []
     sides = [it for it in (old, new) if it is not None]
     stacks = {(owners.volume(it.name) or "") if kind is Volume else stack_of(reader, it) for it in sides}
     if kind not in WRITABLE or len(stacks) > 1 or "" in stacks or not stacks <= set(grant.stacks):
-        return [never(f"the {kind.KIND} is not of the stack {' or '.join(grant.stacks)}, or would change its stack")]
+        return [
+            never(
+                f"the {kind.KIND} does not belong to the stack {' or '.join(grant.stacks)}, or would change its stack"
+            )
+        ]
     if kind in (Volume, BackupState, ProofState) and not _keeps_data(old, new):
         return [never("the change would replace or delete a volume or its backups")]
     if kind is Secret and new is None and _opens_backups(reader, old):
-        return [never(f"the secret {old.spec.name} opens backups, and their data would be lost without it")]
+        return [never(f"the secret {old.spec.name} is needed to open backups, whose data would be lost without it")]
     if kind not in _DECLARED or new is None or (old is not None and old.spec == new.spec):
         return []
     if old is None and owners.named(kind, new.spec.name) is not None:
@@ -175,7 +181,10 @@ def _logins(old: Any, new: Any) -> Iterator[Privilege]:
         return
     known, wanted = ({*map(registry_host, images_of(it.spec.task_template))} for it in (old, new))
     for server in sorted(wanted - known - {"docker.io"}):
-        cause = f"the service's stored login would go to {server}, because the deployment brings none for it"
+        cause = (
+            f"the service's stored login would be sent to {server}, because the "
+            "deployment has no login for that registry"
+        )
         yield Privilege("registry", server, cause, part="Image")
 
 

@@ -76,13 +76,13 @@ async def copy_backup(context: LocalContext, key: AccessKey | None = None) -> St
     """Import a backup into another volume. That volume's host never gets the source's repository or password."""
     request = context.request.json(BackupReadRequest)
     if request.path or not request.into:
-        raise BadRequest("a copy needs Into, and takes no Path")
+        raise BadRequest("a copy needs Into, and does not accept Path")
     relay = await _plan_read(context, key, request, ReadAction.PACK)
     target = _find_target(context, key, request.into)
     if target.name == relay.plan[0][1].sources[0].name:
         raise BadRequest("the source and the target are the same volume", remedy="see swarm volume restore --help")
     if not request.dry_run and request.replace_generation != target.generation:
-        raise Conflict(f"volume {target.name} has changed since the consent was given", remedy="try again")
+        raise Conflict(f"volume {target.name} has changed since you confirmed the command", remedy="try again")
 
     async def copy(send: Send) -> object:
         if request.dry_run:
@@ -120,7 +120,7 @@ async def exec_in_copy(
     """Start a service on backups. While it runs, `execs` has its task under the id of the exec."""
     request, view = context.request.json(BackupExecRequest), await context.node.manager().store.read()
     if not request.command.get("Cmd") or not 0 < request.slot < 2**31:
-        raise BadRequest("name a command and a replica")
+        raise BadRequest("the request needs a command and a replica number of 1 or more")
     service = find(view, Service, find(_limit_view(key, view), Service, context.term).id)
     sources = [_find_source(key, view, name, id_) for name, id_ in request.snapshots.items()]
     order = ReadOrder(id=new_id(_RANDOM), action=ReadAction.EXEC, sources=sources, command=request.command)
@@ -131,7 +131,7 @@ async def exec_in_copy(
             if kind is FrameKind.DATA and execs is not None and relay.serving and relay.serving.trial:
                 exec_id = decoded(BackupExec, data).id
                 if not re.fullmatch(r"[0-9a-f]{64}", exec_id) or relay.serving.trial.task in execs.values():
-                    raise Conflict("the host has named no valid exec")
+                    raise Conflict("the host returned no valid exec id")
                 execs[exec_id] = relay.serving.trial.task
                 at_end.callback(execs.pop, exec_id, None)
             await send(kind, data)
@@ -163,7 +163,7 @@ def _find_volume(key: AccessKey | None, view: Reader, term: str) -> Volume:
     """Return a volume. A key that may only mount another stack's volume gets none of its backups."""
     name = find_volume(_limit_view(key, view), term).name
     if key is not None and Owners(view).volume(name) not in key.grant.stacks:
-        raise Forbidden(f"volume {name} is not of a stack of the access key {key.name}")
+        raise Forbidden(f"volume {name} does not belong to a stack of the access key {key.name}")
     return find_volume(view, name)
 
 

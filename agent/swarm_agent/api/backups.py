@@ -109,7 +109,9 @@ async def cancel(context: Context) -> Response:
 async def refresh(context: Context) -> Response:
     request = context.request.json(RefreshRequest)
     if context.term == STATE and request.node:
-        raise BadRequest("a manager reads the state backups, because their password opens all secrets; name no node")
+        raise BadRequest(
+            "only a manager may read the state backups, because their password opens all secrets; omit the node"
+        )
 
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)

@@ -98,7 +98,7 @@ async def delete_copy(context: LocalContext) -> Response:
     if judged.standing in (CopyStanding.IN_USE, CopyStanding.UNREACHABLE):
         raise Conflict(f"copy {copy.id} of volume {copy.name} cannot be deleted now: {judged.reason}")
     if judged.standing is CopyStanding.LAST_COPY and not may_be_last:
-        raise Conflict(f"copy {copy.id} may be the last one of volume {copy.name}: {judged.reason}")
+        raise Conflict(f"copy {copy.id} may be the last copy of volume {copy.name}: {judged.reason}")
     await _ask_host(context, node, object, "DELETE", f"own-set-aside/{copy.id}", LONG_CALL)
     await _await_reports(context, lambda view: find_copy(view) is None)
     return EMPTY

@@ -32,7 +32,7 @@ async def send_test(context: Context) -> Response:
         raise FailedPrecondition("the cluster has no addresses for notifications", remedy="run: swarm notify set FILE")
     host = host_name(view, context.manager.node_id)
     message = Notification(
-        f"[{settings.name}] Test", f"Notifications reach this address. The leader, {host}, sent this one."
+        f"[{settings.name}] Test", f"Notifications reach this address. The leader, {host}, sent this test message."
     )
     errors = await asyncio.gather(
         *(sending.send(one, None if one.is_heartbeat else message, sending.IN_A_REQUEST) for one in addresses)

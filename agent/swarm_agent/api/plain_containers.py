@@ -138,7 +138,9 @@ async def _change(context: LocalContext, body: dict[str, Any], bridge: str, befo
     config = {key: value for key, value in (body.get("EndpointConfig") or {}).items() if value}
     wanted, has = ((one.get("IPAMConfig") or {}).get("IPv4Address") for one in (config, before))
     if wanted and wanted != has:
-        raise Conflict(f"the container has address {has} on network {bridge}; disconnect it first to change that")
+        raise Conflict(
+            f"the container has address {has} on network {bridge}; disconnect it first to change the address"
+        )
     aliases = dict.fromkeys([*(before.get("Aliases") or ()), *(config.get("Aliases") or ())])
     after = {**before, **config, "IPAMConfig": before.get("IPAMConfig"), "Aliases": list(aliases)}
     path, container = f"/networks/{bridge}", {"Container": body["Container"]}

@@ -18,6 +18,6 @@ def refuse_second_writer(context: Context, view: Reader, name: str) -> None:
     if owner is not None and node_is_lost(owner) and context.manager.liveness(owner.id):
         host = owner.description.hostname or owner.id
         raise Conflict(
-            f"{host} still runs: the leader does not hear it, but other hosts do. Volume {name} would get a second "
-            f"writer. Repair the link (see swarm status), or switch {host} off and try again in half a minute"
+            f"{host} still runs: the leader has no contact with it, but other hosts do. Volume {name} would get a "
+            f"second writer. Repair the link (see swarm status), or switch {host} off and try again in half a minute"
         )

@@ -70,9 +70,9 @@ class ExpiryWatch:
             return ""
         stored, now = self._certificates.stored, _now()
         return (
-            f"{CERTIFICATES_EXPIRED} This node's ended on {stored.valid_until:%Y-%m-%d %H:%M} UTC, and its clock says "
-            f"{now:%Y-%m-%d %H:%M}. If that is wrong, correct the clock. {self._remedy(stored, now)} "
-            f"See {DISASTERS_PAGE}"
+            f"{CERTIFICATES_EXPIRED} This node's certificate expired on {stored.valid_until:%Y-%m-%d %H:%M} "
+            f"UTC, and its clock says {now:%Y-%m-%d %H:%M}. If that is wrong, correct the clock. "
+            f"{self._remedy(stored, now)} See {DISASTERS_PAGE}"
         )
 
     def _remedy(self, stored: NodeCertificate, now: datetime.datetime) -> str:
@@ -82,12 +82,12 @@ class ExpiryWatch:
             return "Otherwise run `swarm init` or site.yml. The node keeps its id and its volumes."
         if self._cluster() is not None and not self.can_sign:
             return (
-                "This manager lacks the root's key. If other managers work, run `swarm init` or site.yml; "
-                "if not, restore a state backup."
+                "This manager lacks the root certificate's private key. If other managers work, run "
+                "`swarm init` or site.yml; if not, restore a state backup."
             )
         return (
-            "Otherwise start the other managers, and unlock them: it gets a new one as soon as more than half of "
-            "them run. If they work already, run `swarm init` or site.yml."
+            "Otherwise start the other managers, and unlock them: this node gets a new certificate as soon as more "
+            "than half of them run. If they work already, run `swarm init` or site.yml."
         )
 
     async def run(self) -> None:

@@ -108,7 +108,7 @@ class Renewal:
         if former is None or (former.identity, former.root) != (current.identity, current.root):
             return
         if _is_valid(former) and not _is_valid(current):
-            log.warning("the node certificate is not valid by this host's clock; using the former one")
+            log.warning("the node certificate is not valid by this host's clock; using the previous certificate")
             await self._use(former)
             self._stopgap = former.cert
 

@@ -37,7 +37,7 @@ MEMORY = 400 << 20  # bytes
 RECENT_TASKS = 5  # of a replica, for `tail` without a time or a pattern
 
 GAP_TEXTS = {
-    GapReason.BUDGET: "were deleted to save disk space; the agent's setting log_megabytes is the budget",
+    GapReason.BUDGET: "were deleted to save disk space; the agent's setting log_megabytes sets the limit",
     GapReason.ROTATED: "may be missing: the engine rotated their files before the agent could keep them",
     GapReason.DROPPED: "may be incomplete: the router had more failed requests than it can keep",
 }

@@ -40,7 +40,9 @@ class SearchProcesses:
                 command = sys.executable, "-P", "-m", "swarm_agent.logs.search", folder
                 process = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE)
             except OSError as error:
-                reason = error.strerror or "too many other searches run; end those that wait in a pager"
+                reason = (
+                    error.strerror or "too many other searches are running; close any search that is waiting in a pager"
+                )
                 yield encode_notice(LogNotice(NoticeKind.FAILED, f"cannot start the search: {reason}"))
                 return
             running.push_async_callback(_end_process, process)

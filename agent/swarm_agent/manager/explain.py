@@ -209,7 +209,7 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
         case Cause.REBALANCE:
             return f"node {node or 'of the previous task'} had more than its share of tasks (rebalancing)"
         case Cause.VOLUME:
-            return "a volume of the previous task moved, or got other data"
+            return "a volume of the previous task moved, or its data was replaced"
         case Cause.RESTART if before is not None and before.status.end and (cause := find_cause(before)):
             return f"the previous task ended on node {node}: it {describe_end(collect_facts(before, cause))}"
         case Cause.RESTART if before is not None:

@@ -132,10 +132,10 @@ def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
     stored = next((it for it in state.snapshots if it.job == request.job), None)
     is_running = state.job is not None and (state.job.id, state.job.action) == (request.job, JobAction.BACKUP)
     if stored is None and not is_running:
-        raise Conflict(f"volume {volume.name} has no backup of that job")
+        raise Conflict(f"volume {volume.name} has no backup with that job id")
     others = [it for it in entry.backups if (it.volume, it.job) != (volume.name, request.job)]
     if len(others) >= MOST_BACKUPS:
-        raise Conflict(f"the history names up to {MOST_BACKUPS} backups of a deployment")
+        raise Conflict(f"the history can record at most {MOST_BACKUPS} backups of a deployment")
     before = one_line(request.before, _LONGEST)
     backup = DeploymentBackup(volume=volume.name, job=request.job, before=before, snapshot=stored)
     return tx.update(replace(entry, backups=[*others, backup]))
@@ -190,7 +190,7 @@ def _request_for(spec: NetworkSpec) -> NetworkCreateRequest:
 def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
     """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
     if result is DeploymentResult.RUNNING:
-        raise BadRequest("a deployment cannot end as running")
+        raise BadRequest("running is not a valid final result of a deployment")
     ended = replace(_running(tx, id_), result=result)
     if levels.current(tx) >= V0_8:
         ended = replace(ended, evidence=_collect_evidence(tx, ended))

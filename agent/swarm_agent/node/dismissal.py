@@ -141,7 +141,7 @@ class DismissalWatch:
 
     async def _tell(self, address: str) -> None:
         if await self.exchange(address, PATIENCE) is not None:
-            log.info("the lost manager at %s has returned, and was told of the recovery", address)
+            log.info("the lost manager at %s has returned, and was notified of the recovery", address)
             self._told.add(address)
 
     def _unheard_members(self) -> list[str]:

@@ -32,7 +32,7 @@ def own_node(saved: Backup, state: SavedState, root: str) -> Node:
     """This host's node in the backup. `root`: the roots that it trusts. Raises BadRequest if they do not fit."""
     cluster, node = saved.view.all(Cluster)[0], saved.view.get(Node, state.node_id)
     if cluster.id != state.cluster_id:
-        raise BadRequest(f"the state backup is of cluster {cluster.id}, but this host is in {state.cluster_id}")
+        raise BadRequest(f"the state backup belongs to cluster {cluster.id}, but this host is in {state.cluster_id}")
     if cluster.ca_cert.strip() not in root:
         raise BadRequest("the root certificate was rotated after this state backup, so the workers would not trust it")
     if node is None:

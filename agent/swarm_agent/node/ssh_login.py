@@ -47,7 +47,7 @@ def _problems_of_user() -> list[str]:
     except KeyError:
         return [f"it has no user {USER} yet; {repair}"]
     if user.pw_dir != str(HOME):
-        return [f"its user {USER} is not the cluster's; rename that user, and {repair}"]
+        return [f"its user {USER} was not created by the cluster; rename that user, and {repair}"]
     if user.pw_shell != PROGRAM or not os.access(PROGRAM, os.X_OK) or not FILE.parent.is_dir():
         return [f"the user {USER} lacks its login program or its home; {repair}"]
     return []
@@ -84,7 +84,7 @@ def judge(settings: SshdSettings) -> tuple[list[str], list[str]]:
         matching = [pattern for pattern in words(keyword) if _matches(pattern.partition("@")[0])]
         is_for_all_clients = any(pattern.partition("@")[2] in ("", "*") for pattern in matching)
         if matching and not is_for_all_clients:
-            unchecked.append(f"sshd decides by the client's address: {keyword} {' '.join(matching)}")
+            unchecked.append(f"sshd allows or denies the login by the client's address: {keyword} {' '.join(matching)}")
         elif keyword.startswith("Deny") and matching:
             problems.append(f"sshd has {keyword} {matching[0]}; make it exclude {USER}")
         elif keyword.startswith("Allow") and words(keyword) and not matching:

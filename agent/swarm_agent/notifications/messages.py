@@ -12,12 +12,12 @@ from swarm_client.rules.words import counted, headed
 MAX_NAMES = 5  # of alerts that read alike
 
 _REMEDIES = {
-    "node": "Start the host, or repair its network. If it is lost for good, switch it off and run "
+    "node": "Start the host, or repair its network. If it is permanently lost, switch it off and run "
     "`swarm volume recover {}`, then `swarm host rm {}`.",
     "service": "Run `swarm explain {}`.",
     "volume": "Run `swarm volume inspect {}`.",
-    "backup": "Remove the cause, then run `swarm volume backup {}`.",
-    "proof": "Run `swarm volume verify {} --last` for the details. If the backup is bad, remove the cause and run "
+    "backup": "Fix the cause, then run `swarm volume backup {}`.",
+    "proof": "Run `swarm volume verify {} --last` for the details. If the backup is bad, fix the cause and run "
     "`swarm volume backup {}`.",
     "route": "Run `swarm route ls`.",
     "notification": "Check the address with `swarm notify test`.",
@@ -69,7 +69,11 @@ def _paragraph(alike: Sequence[Alert]) -> str:
     more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     head = headed(", ".join(names[:MAX_NAMES]) + more, first.text)
     if first.ended:
-        lines = [f"Ended: {head}", first.reason, f"Noticed at {_minute(first.raised)}, over by {_minute(first.ended)}."]
+        lines = [
+            f"Ended: {head}",
+            first.reason,
+            f"Noticed at {_minute(first.raised)}, resolved by {_minute(first.ended)}.",
+        ]
     else:
         lines = [head, first.reason, _REMEDIES.get(first.kind, "").replace("{}", shlex.quote(first.name))]
     return "\n".join(map(_line, filter(None, lines)))

@@ -141,8 +141,9 @@ class Notifier(SingleLoop):
         missing = ", ".join(sorted(host_name(view, id_) for id_ in managers - reached))
         reason = (
             f"{f'it does not reach {missing}; ' if missing else ''}a quorum needs {len(managers) // 2 + 1} of "
-            f"{len(managers)} managers. Without one, tasks run on, but none is replaced and nothing can be changed. "
-            "Start the others, or repair the network. If they are lost for good, run `swarm recover`."
+            f"{len(managers)} managers. Without a quorum, tasks keep running, but none is replaced and nothing can be "
+            "changed. Start the other managers, or repair the network. If they are permanently lost, run "
+            "`swarm recover`."
         )
         text = "this manager has lost the quorum"
         return [Problem(kind="cluster", id="", name=host_name(view, own), text=text, reason=reason, severity="bad")]

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Any
 
 NO_WIDTH = "\u200b"
-CUT = "The rest does not fit; run `swarm status`."
+CUT = "This message was truncated; run `swarm status`."
 NTFY_BYTES = 3900  # a default server refuses 4,096
 MARGIN = 16  # bytes for what Apprise puts between the title and the body
 

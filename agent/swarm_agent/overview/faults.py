@@ -55,7 +55,7 @@ def _problem(node: Node, fault: Fault, peer: Node | None) -> Problem:
     reason = reason_for(fault, *names)
     if fault.check == LINK and peer is not None and node_is_lost(peer):
         effect = "its tasks are replaced, and those with managed volumes wait"
-        reason = f"{names[1]} runs, but counts as down because the leader does not hear it: {effect}; {reason}"
+        reason = f"{names[1]} runs, but counts as down because the leader has no contact with it: {effect}; {reason}"
     return Problem(
         kind=fault.check,
         id="/".join(filter(None, (*sorted((node.id, fault.peer)), fault.subject))),

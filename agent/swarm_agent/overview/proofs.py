@@ -12,9 +12,12 @@ def problems(volume_id: str, name: str, proof: ProofHealth) -> list[Problem]:
     """They have a kind of their own, so that an alert for a failed backup does not hide them."""
     if not proof.problem:
         return []
-    text, reason = "its backup failed its proof", proof.problem
+    text, reason = "its backup failed its proof (restore test)", proof.problem
     if proof.failure is None:
-        text, reason = "the proof of its backup is overdue", f"{reason}; start one with swarm volume verify {name}"
+        text, reason = (
+            "the proof (restore test) of its backup is overdue",
+            f"{reason}; start a proof with swarm volume verify {name}",
+        )
     if volume_id == STATE:
         return [Problem(kind="cluster", id=f"{STATE}-proof", name="cluster state", text=text, reason=reason)]
     return [Problem(kind="proof", id=volume_id, name=name, text=text, reason=reason)]

@@ -63,7 +63,7 @@ REPEAT_PERIOD = 3600 * SECOND
 REPEATS = 'it exits with code 0 and is restarted; write restart: "no" if it should run once, or else restart: always'
 DOOMED = (
     "each task has its own copy of the folder with {}. To keep such files, name the folder in the label "
-    "swarm.volumes.merged and deploy. If they need not last, name it in swarm.volumes.scratch"
+    "swarm.volumes.merged and deploy. If the files are disposable, name the folder in swarm.volumes.scratch"
 )
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
@@ -116,9 +116,9 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     if not text and failed is not None and (until := _warns_of_memory_until(service, failed)) > now:
         text, reason, steady = "a task ran out of memory", describe_failure(failed), until
     if not text and (until := _repeats_until(service, tasks)) > now:
-        text, reason, steady = "it runs again and again", REPEATS, until
+        text, reason, steady = "it exits and restarts repeatedly", REPEATS, until
     if not text and (files := _doomed_files(service, live)):
-        text, reason = "it writes files that its next task will lack", DOOMED.format(", ".join(files))
+        text, reason = "it writes files that are lost when its task is replaced", DOOMED.format(", ".join(files))
     if not text:
         active = status is not None and status.state in ACTIVE
         return ServiceSummary(row, shown, busy=active or (running < wanted and not mode.is_job))
@@ -265,7 +265,7 @@ def _lost(view: Reader, service: Service, coming: Sequence[Task]) -> str:
     last = max(before, key=age_order, default=None)
     host = host_name(view, last.node_id) if last is not None else "a host"
     if last is not None and not node_is_lost(view.get(Node, last.node_id)):
-        return f"{host} counted as lost for a time, so its tasks start again"
+        return f"{host} was temporarily marked as lost, so its tasks start again"
     return f"{host} was lost, and its tasks start on other hosts"
 
 

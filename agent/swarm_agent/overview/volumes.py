@@ -120,7 +120,13 @@ def _left_behind(view: Reader, service: Service) -> Problem | None:
     first = next((warning for warning in warnings_of(view, service) if warning.left), None)
     if first is None:
         return None
-    return Problem(kind="data", id=service.id, name=service.spec.name, text="it has left its data", reason=first.text)
+    return Problem(
+        kind="data",
+        id=service.id,
+        name=service.spec.name,
+        text="it has left its data on another host",
+        reason=first.text,
+    )
 
 
 def _move(volume: Volume | None, info: VolumeInfo) -> MoveRow | None:

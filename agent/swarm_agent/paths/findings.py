@@ -85,7 +85,7 @@ def fault_of(
     }[broken.cause]
     only_on = _services_by_only_host(tables)
     effects = [
-        f"{names[here]} may reach no task of {_some(only_on[there])}"
+        f"{names[here]} may be unable to reach any task of {_some(only_on[there])}"
         for here, there in (ends, ends[::-1])
         if there in only_on
     ]

@@ -21,7 +21,7 @@ _NEW_KEY = "create one with `ssh-keygen -t ed25519`"
 def read_public_key(text: str) -> str:
     """`TYPE BASE64` of a .pub file, in the one spelling that this key has. Raises ValueError, which never quotes it."""
     if "PRIVATE KEY" in text or text.startswith("PuTTY-User-Key-File"):
-        raise ValueError("this is a private key; give the public one, whose file name ends in .pub")
+        raise ValueError("this is a private key; give the public key, whose file name ends in .pub")
     if len(text) > LONGEST:
         raise ValueError(f"this is longer than a public key can be ({LONGEST} characters)")
     if text.lstrip().startswith(("-----BEGIN", "---- BEGIN")):

@@ -332,5 +332,5 @@ def _check_ports(site: Site) -> None:
         try:
             socket.create_server((address, port), family=socket.AF_INET6 if ":" in address else socket.AF_INET).close()
         except OSError as error:
-            hint = f"`ss -tlnp sport = {port}` shows which program has it"
+            hint = f"`ss -tlnp sport = {port}` shows which program uses the port"
             raise ProxyError(f"cannot listen on port {port} ({os.strerror(error.errno or 0)}); {hint}") from None

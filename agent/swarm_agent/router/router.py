@@ -184,7 +184,7 @@ class Router:
             try:
                 await self._retire()
             except OSError as error:
-                log.warning("cannot take the routes from HAProxy: %s", error)
+                log.warning("cannot remove the routes from HAProxy: %s", error)
 
     def assign(self, table: RouteTable | None) -> None:
         """Serve the leader's table. None: this host is no router."""
@@ -268,7 +268,7 @@ class Router:
                 self._request_log = RequestLog(path, self.request_sink)
             self._request_log.follow_tables(table, tables)
         except OSError as error:
-            _warn_once(f"cannot keep failed and slow requests: {error}")
+            _warn_once(f"cannot record failed and slow requests: {error}")
 
     async def _close_request_log(self) -> None:
         request_log, self._request_log = self._request_log, None
@@ -320,7 +320,7 @@ class Router:
             look = self._floating_watch.look
             self._floating = await asyncio.to_thread(look, is_connected, misses_hosts, self._decision)
         except OSError as error:
-            _warn_once(f"cannot look after the floating address: {error}")
+            _warn_once(f"cannot manage the floating address: {error}")
 
     def _planned(self, table: RouteTable, tables: NetworkTables) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
@@ -379,7 +379,7 @@ class Router:
         self._sealed_welcome.save(None, "")
         self._sealed_wireguard.save(None, "")
         if self._proxy.configured:
-            log.info("this host is no router any more")
+            log.info("this host is no longer a router")
             async with self._busy:
                 await self._proxy.retire()
         self._proxy = Proxy(self._site())

@@ -41,7 +41,7 @@ class Runtime:
     async def ask(self, command: str, payload: str = "") -> str:
         """Send a command and return the answer. A payload must not contain an empty line, which would end it."""
         if len(payload) > MAX_PAYLOAD:
-            raise Rejected(f"it has {len(payload):,} bytes, but HAProxy takes at most {MAX_PAYLOAD:,}")
+            raise Rejected(f"it has {len(payload):,} bytes, but HAProxy accepts at most {MAX_PAYLOAD:,}")
         text = f"{command} <<\n{payload.strip()}\n\n" if payload else f"{command}\n"
         async with asyncio.timeout(TIMEOUT):
             try:

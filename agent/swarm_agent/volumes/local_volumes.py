@@ -169,12 +169,12 @@ class LocalVolumes:
             return
         async with self.lock(copy.name):
             if any(it.name == copy.name and it.origin is not DataOrigin.NONE for it in self._orders.own):
-                raise VolumeBusy(f"volume {copy.name} is getting other data, and may need the copy {copy_id}")
+                raise VolumeBusy(f"volume {copy.name} is having its data replaced, and may need the copy {copy_id}")
             try:
                 trashed = await asyncio.to_thread(store.throw_away, store.folder("set-aside", copy_id))
             except OSError as error:
                 raise VolumeError(f"cannot delete the copy {copy_id}: {error}") from None
-        log.info("volume %s: deleting the copy %s on a user's order", copy.name, copy_id)
+        log.info("volume %s: deleting the copy %s at a user's request", copy.name, copy_id)
         self._wake.set()
         await self._jobs.await_deletion(store, trashed.name)
         if await asyncio.to_thread(trashed.exists):
@@ -261,7 +261,9 @@ class LocalVolumes:
             wanted = (asked.name, asked.move_id, tunnel.peer)
             order = next((it for it in self._orders.send if (it.name, it.move_id, it.peer_id) == wanted), None)
             if order is None:
-                await tunnel.send(PassVerdict("the leader did not tell it to send this volume here", retry=True))
+                await tunnel.send(
+                    PassVerdict("the leader has not instructed the source host to send this volume here", retry=True)
+                )
                 return
             proven()
             await end(*(task for task, move in self._serving.items() if move == _key(order)))  # a broken attempt
@@ -274,7 +276,7 @@ class LocalVolumes:
                 [result] = await end(serving)
                 del self._serving[serving]
             if isinstance(result, Exception):
-                log.info("volume %s: the copy to %s broke off: %s", order.name, order.peer_hostname, result)
+                log.info("volume %s: the copy to %s was interrupted: %s", order.name, order.peer_hostname, result)
 
     # --- the loops ---------------------------------------------------------------------------------------------------
 
@@ -303,7 +305,7 @@ class LocalVolumes:
             except EngineGone:
                 settled = False
             except Exception:
-                log.exception("cannot compare this host's volumes with its orders")
+                log.exception("cannot compare this host's volumes with the leader's instructions")
                 settled, retry = False, LONGEST_RETRY
             wait = RESCAN_INTERVAL if settled else retry
             if self._jobs.is_copying:

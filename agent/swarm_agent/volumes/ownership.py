@@ -171,7 +171,7 @@ class Ownership:
             try:
                 await to_thread(stamps.advance, self.store, order.name, held.marker)
             except OSError as error:
-                log.warning("volume %s: cannot raise its stamp: %s", order.name, error)
+                log.warning("volume %s: cannot update the stamp that detects outdated data: %s", order.name, error)
 
     async def _take(self, order: Own, held: Holding) -> None:
         name = order.name
@@ -203,7 +203,7 @@ class Ownership:
             return
         folder, container = cleaned(order.labels.get(FOLDER, "")), await self.engine.container(order.copy_id)
         if container is not None and container.runs:
-            raise VolumeBusy(f"container {container.name} still has the data of {folder}")
+            raise VolumeBusy(f"container {container.name} is still running with the data of {folder}")
         anonymous = container.anonymous.get(folder) if container is not None else None
         source = self.store.data(anonymous) if anonymous else None
         if container is not None and source is None:

@@ -47,13 +47,18 @@ class Stamps(msgspec.Struct, frozen=True):
         """Why the folder may not hold the volume's latest data; "" if it does. `expected`: the leader's count."""
         noted, count = self.noted, self.count
         if noted is not None and noted.is_mount and not self.is_mount:
-            return f"the folder of volume {name} was a disk of its own, which is not mounted now"
+            return f"the folder of volume {name} was a separate disk, which is not mounted now"
         if noted is not None and noted.is_on_folder:
             if self.on_folder is None:
-                return f"the folder of volume {name} is another one than before, as after a change of mounts"
+                return (
+                    f"the folder of volume {name} was replaced by a different folder, for example by a change of mounts"
+                )
             count, expected = self.on_folder.count, max(expected, noted.count)
         if count < expected:
-            return f"the data of volume {name} is older than the cluster knew it, as after a return to a disk snapshot"
+            return (
+                f"the data of volume {name} is older than the cluster last recorded, for "
+                "example after a disk snapshot was restored"
+            )
         return ""
 
 

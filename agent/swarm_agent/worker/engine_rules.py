@@ -71,7 +71,7 @@ def _mounts(container: ContainerSpec) -> Iterator[Objection]:
     targets += [posixpath.join("/run/secrets", it.file.name) for it in container.secrets if it.file]
     for target, count in Counter(map(cleaned, targets)).items():
         if count > 1:
-            yield "Mounts", f"{count} things are mounted at {target}; keep one"
+            yield "Mounts", f"{count} mounts have the target {target}; keep one"
 
 
 def _process(container: ContainerSpec) -> Iterator[Objection]:

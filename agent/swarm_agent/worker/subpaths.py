@@ -58,7 +58,7 @@ def opened(root: Path, subpath: str) -> Iterator[int]:
     """The descriptor of a folder in a volume, created if it is missing. Tasks write there, so no link is followed."""
     parts = PurePosixPath(subpath).parts
     if ".." in parts or subpath.startswith("/"):
-        raise VolumeError(f"the subpath {subpath} leaves its volume")
+        raise VolumeError(f"the subpath {subpath} points outside its volume")
     with contextlib.ExitStack() as descriptors:
         try:
             descriptors.callback(os.close, folder := os.open(root, os.O_DIRECTORY))
@@ -83,5 +83,5 @@ def _create(root: Path, subpath: str) -> None:
 def _inside(root: Path, subpath: str) -> str:
     path = Path(os.path.realpath(root / subpath))
     if not path.is_relative_to(os.path.realpath(root)):
-        raise VolumeError(f"the subpath {subpath} leaves its volume")
+        raise VolumeError(f"the subpath {subpath} points outside its volume")
     return str(path)

@@ -131,7 +131,7 @@ async def wait(context: KeyedContext) -> Stream:
 async def _run(context: KeyedContext) -> Task:
     task = await find_task(context, context.term)
     if RUN_OF not in task.service_labels:
-        raise administrators_only(context.key, "this call about a task that `swarm run` has not made")
+        raise administrators_only(context.key, "this call about a task that `swarm run` did not create")
     return task
 
 

@@ -112,7 +112,7 @@ async def _position(request: web.Request) -> web.Response:
     """A manager that was removed or demoted gets an answer too, but its own position is ignored."""
     manager, identity = request.app[MANAGER], identity_of_der(peer_certificate(request))
     if identity.cluster_id != manager.cluster_id or identity.role != "manager":
-        raise Forbidden(f"node {identity.node_id} is no manager of this cluster; only managers may do this")
+        raise Forbidden(f"node {identity.node_id} is not a manager of this cluster; only managers may do this")
     theirs = await body_of(request, ManagerPosition)
     return answer(manager.compare(theirs if _is_trusted(request, theirs.raft_id) else None))
 

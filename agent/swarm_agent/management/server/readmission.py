@@ -41,7 +41,7 @@ def readmitted(
         raise Forbidden(f"node {node.id} is a manager, so it needs the managers' join token; or demote it first")
     if is_connected(node.id) and _has_later_certificate(node, asked.certificate):
         raise Forbidden(
-            f"node {node.id} is connected with a later certificate, so this host is an old copy of it; "
+            f"node {node.id} is connected with a newer certificate, so this host is an old copy of it; "
             "run `docker --context swarm swarm leave --force` here, and join as a new node"
         )
     return Identity(node.id, role, cluster.id)

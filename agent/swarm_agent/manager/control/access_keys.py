@@ -53,12 +53,14 @@ def add(
     if wanted.expires_at and wanted.expires_at <= tx.now:
         raise BadRequest(
             f"the key's expiry time {_shown(wanted.expires_at)} is in the past",
-            remedy="give a later one with --expires",
+            remedy="give a later time with --expires",
         )
     others = [key for key in tx.all(AccessKey) if key is not before]
     for other in others:
         if other.public_key == wanted.public_key:  # sshd would use the first line only
-            raise Conflict(f"this public key has the name {other.name} already; change that one, or use another key")
+            raise Conflict(
+                f"this public key has the name {other.name} already; change that access key, or use another public key"
+            )
     if len(others) >= limits.ACCESS_KEYS.most:
         raise BadRequest(limits.refusal(limits.ACCESS_KEYS, len(others) + 1))
     if before is not None and before.public_key == wanted.public_key:
@@ -159,7 +161,7 @@ def _list_taken_prefixes(owners: Owners, grant: Grant) -> list[str]:
             examples.setdefault((taker, stack), name)
     return [
         f"names that begin with {taker}_ are reserved for stack {taker}, but stack {stack} has {name}; "
-        f"its keys cannot create such names again"
+        f"the keys of stack {stack} cannot create such names again"
         for (taker, stack), name in examples.items()
     ]
 
@@ -181,7 +183,7 @@ def _shown(time: str) -> str:
 def _checked(request: KeyRequest) -> AccessKey:
     limits.check_spec(request)
     if not _NAME.fullmatch(request.name):
-        raise BadRequest(f"{request.name[:80]!r} cannot name a key; use up to 64 letters, digits and _ . @ -")
+        raise BadRequest(f"{request.name[:80]!r} is not a valid key name; use up to 64 letters, digits and _ . @ -")
     try:
         public_key = read_public_key(request.public_key)
     except ValueError as error:
@@ -195,9 +197,11 @@ def _checked_grant(grant: Grant) -> Grant:
         raise BadRequest("a key needs at least one stack")
     for stack in grant.stacks:
         if not _STACK.fullmatch(stack):
-            raise BadRequest(f"{stack[:80]!r} cannot name a key's stack; use up to 50 letters, digits, _ and -")
+            raise BadRequest(
+                f"{stack[:80]!r} is not a valid stack name for a key; use up to 50 letters, digits, _ and -"
+            )
     if grant.allow and grant.role != "deploy":
-        raise BadRequest(f"the role {grant.role} changes nothing, so it takes no privileges")
+        raise BadRequest(f"the role {grant.role} is read-only, so it cannot have privileges")
     return Grant(role=grant.role, stacks=sorted(set(grant.stacks)), allow=sorted(set(map(parse_allow, grant.allow))))
 
 

@@ -177,7 +177,7 @@ def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     if plan.command and len(mounts) > 1:
         raise ValueError(
             f"the output of {backup_labels.COMMAND} is the backup of one volume, but the service has {len(mounts)}; "
-            f"name its path in {backup_labels.VOLUMES}"
+            f"name that volume's path in {backup_labels.VOLUMES}"
         )
 
 

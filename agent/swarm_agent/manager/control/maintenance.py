@@ -43,7 +43,8 @@ def turn_on(tx: Tx, stack: str, request: MaintenanceRequest) -> MaintenanceStatu
             check_page_count(tx, [stack])
     if not _list_routed_ids(tx, stack):
         raise FailedPrecondition(
-            f"stack {stack:.100} has no service with the label {HOST}, so the routers cannot hold back its visitors",
+            f"stack {stack:.100} has no service with the label {HOST}, so the routers "
+            "cannot show a maintenance page for it",
             remedy="check the stack's name with `swarm route ls`",
         )
     stored = tx.get(Maintenance, stack)

@@ -38,7 +38,7 @@ from .site_certificates import check_certificate, settings_of
 from .site_pages import check_error_pages
 
 NO_ROUTER = "no host runs a router: set swarm_router: true in the inventory and run `swarm init` or site.yml"
-CLOSED = "the route admits nobody"
+CLOSED = "the route rejects all requests"
 
 
 # --- reading ---------------------------------------------------------------------------------------------------------
@@ -165,7 +165,7 @@ def _announce_outer_prefixes(view: Reader, spec: ServiceSpec, wanted: Routing) -
     if levels.current(view) >= V0_8:
         return []
     return [
-        f"service {spec.name}: {route.hosts[0]}{route.path} gives the tasks the whole path until all hosts are "
+        f"service {spec.name}: {route.hosts[0]}{route.path} passes the whole path to the tasks until all hosts are "
         f"upgraded, and then strips {route.stripped_prefix}; to keep the whole path, set its strip_path to false"
         for route in wanted.routes
         if route.rules.outer_prefix
@@ -240,7 +240,7 @@ def _check_way_around(spec: ServiceSpec, wanted: Routing) -> None:
         if port in ports.router_ports(spec):
             raise InvalidArgument(
                 f"published port {port.published_port} would serve a guarded route under other names without its "
-                f"guard; remove the port, or name another one in {routes.PORT}"
+                f"guard; remove the port, or name another port in {routes.PORT}"
             )
 
 
@@ -305,7 +305,8 @@ def renew(tx: Tx, name: str) -> None:
         raise NotFound(f"no service has the name {name}", remedy="see: swarm route ls")
     if any(wanted.secrets for _, wanted in claims):
         raise FailedPrecondition(
-            f"{name} has its own certificate; create a secret with the new one and name it in {routes.CERTIFICATE}"
+            f"{name} has its own certificate; create a secret with the new certificate "
+            f"and name it in {routes.CERTIFICATE}"
         )
     if not tx.find(Node, router="yes"):
         raise FailedPrecondition(NO_ROUTER)

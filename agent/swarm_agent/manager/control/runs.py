@@ -136,5 +136,5 @@ def renew(tx: Tx, term: str, *, start: bool) -> None:
     """Each write to the job shows that its client is alive. Raises NotFound, FailedPrecondition."""
     service = find(tx, Service, term)
     if not is_run(service) or (start and not tx.find(Task, service_id=service.id)):
-        raise FailedPrecondition(f"service {service.spec.name} is not a run with a task")
+        raise FailedPrecondition(f"service {service.spec.name} was not created by `swarm run`, or has no task")
     tx.update(replace(service, released=0) if start else service)

@@ -92,7 +92,7 @@ def revive(tx: Tx, id_: str, name: str) -> None:
     """Bring a retired secret or config back under this name. Raises NotFound, InvalidArgument, AlreadyExists."""
     validate_object_name(name)
     if (retired := tx.get(Retired, id_)) is None:
-        raise NotFound(f"no kept deployment has a removed secret or config {id_}")
+        raise NotFound(f"no deployment in the history has a removed secret or config {id_}")
     obj: Any = retired.secret or retired.config
     check_room(tx, type(obj))
     tx.delete(Retired, id_)

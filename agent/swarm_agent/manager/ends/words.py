@@ -27,10 +27,10 @@ TEXTS = {
     EndCause.DRAIN: "was stopped because its host was drained",
     EndCause.REBOOT: "was stopped for a reboot of its host",
     EndCause.REBALANCE: "was moved to balance the hosts",
-    EndCause.VOLUME: "was stopped because its volume moved or got other data",
+    EndCause.VOLUME: "was stopped because its volume was moved or had its data replaced",
     EndCause.PLACEMENT: "was stopped because its host no longer meets its constraints or reservations",
     EndCause.SURPLUS: "was stopped because another task serves its slot",
-    EndCause.HOST_LOST: "was given up because its host was down",
+    EndCause.HOST_LOST: "was marked as lost because its host was down",
     EndCause.ENGINE_SILENT: "was replaced because the engine of its host did not answer",
     EndCause.NEXT_RUN: "was cut short by the next scheduled run",
     EndCause.RERUN: "was cut short because a deployment or a command started the job again",
@@ -49,7 +49,7 @@ _REMEDIES = {
     EndCause.REBALANCE: "the label swarm.rebalance=off prevents that",
     EndCause.PLACEMENT: "compare deploy.placement.constraints and deploy.resources.reservations with the host",
     EndCause.NEXT_RUN: "the label swarm.job.overlap=skip lets a run finish",
-    EndCause.RERUN: "wait until `swarm job ls` shows its end, or raise stop_grace_period so that it can finish",
+    EndCause.RERUN: "wait until `swarm job ls` shows the run as ended, or raise stop_grace_period to let it finish",
     EndCause.OVERLAP: "leave more time in swarm.job.cron, or end the old run with the label swarm.job.overlap=replace",
     EndCause.NO_LEADER: "with swarm.job.missed=run, the default, the last missed run starts late",
     EndCause.NO_HOST: "compare deploy.placement.constraints with the active hosts",
@@ -79,7 +79,7 @@ def advise(facts: EndFacts, *, is_job: bool) -> str:
     if facts.killed:
         return "let the program exit on its stop signal (init: true passes it on), or raise stop_grace_period"
     if facts.undrained:
-        return "raise stop_grace_period; connections get half of it"
+        return "raise stop_grace_period; connections get half of that time to finish"
     if is_job and facts.cause in _EVICTIONS:
         return "its work was cut short; raise stop_grace_period so that it can finish after the stop signal"
     if is_job and facts.cause is EndCause.HOST_LOST:

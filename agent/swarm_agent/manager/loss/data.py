@@ -24,7 +24,9 @@ from .replicas import SPREAD, is_replica
 from .services import survivors
 from .simulation import LossSimulation
 
-_OWN_DATA = f"keep the data in a volume with {LABEL}={MANAGED} and backups, or set {LABEL}={LOCAL} if it need not last"
+_OWN_DATA = (
+    f"keep the data in a volume with {LABEL}={MANAGED} and backups, or set {LABEL}={LOCAL} if the data is disposable"
+)
 
 
 def _age(run: LossSimulation, backup: Snapshot) -> str:
@@ -42,7 +44,7 @@ def _doubt(run: LossSimulation, volume_id: str, backup: Snapshot) -> str:
 
 
 def _prove_again(name: str) -> str:
-    return f"repair the cause, make a new backup, and run `swarm volume verify {name}`"
+    return f"fix the cause, make a new backup, and run `swarm volume verify {name}`"
 
 
 def of_managers(run: LossSimulation) -> Iterator[LossFinding]:
@@ -68,7 +70,7 @@ def _of_state(run: LossSimulation) -> LossFinding:
             return LossFinding("state", "", BAD, f"{text}, but {doubt}", _prove_again(STATE), cost)
         return LossFinding("state", "", WARNING, text, remedy, "the state's last changes")
     if run.leaves_no_host:
-        text, remedy = "the cluster's state, with its secrets, has no backup off the site", _offsite_remedy(run, STATE)
+        text, remedy = "the cluster's state, with its secrets, has no off-site backup", _offsite_remedy(run, STATE)
     else:
         text = "the cluster's state, with its secrets, has no backup on another host that the cluster knows of"
         remedy = "schedule one with `swarm state set`"
@@ -79,13 +81,16 @@ def _offsite_remedy(run: LossSimulation, volume_id: str) -> str:
     if offsite.setting(run.before) is None:
         return "copy the backups to S3 or SFTP with `swarm offsite set`"
     health = offsite_health.health(run.before, volume_id, run.now)
-    return f"the off-site copy lacks it: {health.reason or health.problem or health.state}; see `swarm offsite status`"
+    return (
+        "the off-site copy lacks this backup: "
+        f"{health.reason or health.problem or health.state}; see `swarm offsite status`"
+    )
 
 
 def of_volume(run: LossSimulation, volume: Volume, users: Sequence[Service]) -> LossFinding:
     name, recover = volume.name, f"swarm volume recover {hostname(run.before, volume.node_id)}"
     if any(is_replica(run, user, name) for user in users):
-        remedy = f"after a loss for good, `{recover} --empty` replaces the slot"
+        remedy = f"after a permanent loss, `{recover} --empty` replaces the slot"
         return LossFinding("volume", name, OK, f"volume {name} is replicated by slots on other hosts", remedy)
     backup = surviving_backup(run, volume.id)
     doubt = _doubt(run, volume.id, backup) if backup is not None else ""
@@ -93,13 +98,15 @@ def of_volume(run: LossSimulation, volume: Volume, users: Sequence[Service]) -> 
         text = f"volume {name} {_backup_text(run, backup, is_dump=backup.dump)}"
         cost = f"the last changes of volume {name}"
         if (state := run.before.get(BackupState, volume.id)) and passwords.is_unreadable(state, backup):
-            doubt = "the volume's password does not open it"
+            doubt = "the volume's password does not open that backup"
             text, cost = f"{text}, but {doubt}", f"all data of volume {name}"
             remedy = passwords.problem(state, name) or "see `swarm offsite status`"
         elif doubt:
             text, remedy, cost = f"{text}, but {doubt}", _prove_again(name), f"perhaps all data of volume {name}"
         elif not commands(run):
-            remedy = "without the cluster's state, only restic reads it; keep its password elsewhere"
+            remedy = (
+                "without the cluster's state, only restic can read the backup; keep its password outside the cluster"
+            )
         else:
             command = f"`{recover} --empty`, and load the dump" if backup.dump else recovery_command(run)
             remedy = f"after the loss, run {command}"

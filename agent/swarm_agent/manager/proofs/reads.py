@@ -80,7 +80,7 @@ def plan_exec(view: Reader, order: ReadOrder, service: Service, slot: int, now: 
     """Plan the start of one replica on the order's backups."""
     mounted = mounts_of(replace(new_task(service, order.id, now), slot=slot))
     if not order.sources or any(source.name not in mounted for source in order.sources):
-        raise BadRequest(f"name backups of volumes that service {service.spec.name} mounts")
+        raise BadRequest(f"choose backups of volumes that service {service.spec.name} mounts")
     plan = []
     for node in _choose_hosts(view, order.sources, {it.id: _find_objection(service, it) for it in view.all(Node)}):
         run = ProofRun(id=order.id, node_id=node.id, started_at=now, slot=slot)

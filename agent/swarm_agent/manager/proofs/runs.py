@@ -45,13 +45,13 @@ def declare(tx: Tx, backups: BackupState) -> ProofState:
 
 def start(tx: Tx, volume: Volume, rng: random.Random, wanted: Node | None = None) -> Started:
     """Prove the volume's newest backup. Raises HasJob while other work goes first, and Conflict."""
-    levels.require(tx, V0_7, "the proof of a backup")
+    levels.require(tx, V0_7, "the proof (restore test) of a backup")
     backups, use = jobs.state_of(tx, volume), cluster_state.uses(tx).get(volume.name)
     if (snapshot := jobs.newest(backups)) is None:
-        raise Conflict(f"volume {volume.name} has no backup to prove; make one first")
+        raise Conflict(f"volume {volume.name} has no backup to prove with a restore test; make a backup first")
     if (running := schedule.run_of(tx, volume.id)) is not None:
         if wanted is not None and wanted.id != running.node_id:
-            raise jobs.HasJob(f"a proof of {volume.name} runs on {running.hostname}")
+            raise jobs.HasJob(f"a proof of {volume.name} is already running on {running.hostname}")
         return _started(tx, running, volume)
     plan = schedule.plan_of(tx, use)
     service = tx.get(Service, use.service_id) if use is not None else None
@@ -108,9 +108,9 @@ def _backups_of(view: Reader, names: tuple[str, ...]) -> list[tuple[BackupState,
         if newest is None or (newest.dump and len(names) > 1):
             raise Conflict(f"the service also needs volume {name}, which has no backup of its files yet")
         if newest.is_from_elsewhere:
-            raise Conflict(f"the newest backup of {name} is not in its present repository; make a new one")
+            raise Conflict(f"the newest backup of {name} is not in its current repository; make a new backup")
         if search.is_running(backups) or (volume.id != STATE and records.data_is_lost(view, volume)):
-            raise Conflict(f"the data of volume {name} is lost, and its recovery goes first")
+            raise Conflict(f"the data of volume {name} is lost, and its recovery has priority")
         try:
             plans.access(view, backups.plan, name)
         except ValueError as error:
@@ -157,7 +157,7 @@ def _refusal(
     if not accepts_tasks(node):
         return "it accepts no tasks"
     if volume.id == STATE and node.manager_status is None:
-        return "it is no manager"
+        return "it is not a manager"
     if task is not None and node.id != volume.node_id and (reasons := objections(Demand(task, {}), NodeInfo(node))):
         return reasons[0]
     if not all(_can_read(view, backups, snapshot, volume, node) for backups, snapshot in chosen):
@@ -183,7 +183,7 @@ def cancel(tx: Tx, volume: Volume) -> None:
     """Raises Conflict."""
     states = tx.find(ProofState, source=volume.id)
     if not states:
-        raise Conflict(f"volume {volume.name} has no running proof")
+        raise Conflict(f"volume {volume.name} has no running proof (restore test)")
     for state in states:
         end(tx, state, ProofOutcome(verdict=ProofVerdict.POSTPONED, reason="a user cancelled it"))
 

@@ -43,9 +43,9 @@ def obstacle(view: Reader, state: ProofState, run: ProofRun) -> str:
         if backups is None or member is None or member.subject != schedule.subject_of(backups):
             return "the repository or the volume has changed"
         if backups.job is not None and _disturbs(backups, backups.job.action, run.phase):
-            return f"a {backups.job.action} of {_name(view, backups)} went first"
+            return f"a {backups.job.action} of {_name(view, backups)} had priority"
         if offsite.copy_of(backups).job is not None and run.phase is ProofPhase.CHECKING:
-            return f"the off-site copy of {_name(view, backups)} went first"
+            return f"the off-site copy of {_name(view, backups)} had priority"
     if reason := _work_on(view, node, with_backups=state.postponements < POLITE):
         return reason
     return "" if accepts_tasks(node) or node.status.state != "ready" else f"{run.hostname} accepts no tasks"

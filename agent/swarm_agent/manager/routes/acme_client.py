@@ -185,7 +185,7 @@ class AcmeClient:
                 with suppress(errors.Error):  # Boulder hides authorizations that have expired
                     for url in state.authorizations or ():
                         self._authorization(url)
-                raise Refusal(f"the CA gave up the order: {state.error or _AcmeProblem()}", Lost.ORDER)
+                raise Refusal(f"the CA ended the order without a certificate: {state.error or _AcmeProblem()}", Lost.ORDER)
             return OrderProgress()
 
     def _download(self, url: str) -> str:
@@ -296,7 +296,7 @@ class AcmeClient:
         except Refusal:
             raise
         except (requests.JSONDecodeError, msgspec.MsgspecError):
-            raise Refusal(f"the server at {ca} does not answer in ACME", may_pass=True) from None
+            raise Refusal(f"the server at {ca} did not return a valid ACME response", may_pass=True) from None
         except OSError as error:  # includes the errors of requests
             cause = _cause(error)
             if reason := getattr(cause, "verify_message", ""):
@@ -311,7 +311,7 @@ class AcmeClient:
         """What the last answer means. Boulder reads from replicas, which may not have a new object or state yet."""
         problem, status, wait = self._problem, self._status, self.asked_wait
         if self._is_limited:
-            return Refusal(f"the CA limits the rate: {problem}", wait=wait, may_pass=wait > 0)
+            return Refusal(f"the CA's rate limit was reached: {problem}", wait=wait, may_pass=wait > 0)
         text = f"the CA refused: {problem}" if problem.type or problem.detail else otherwise
         if problem.code == "accountDoesNotExist":
             return Refusal(text, Lost.ACCOUNT, wait, may_pass=True)

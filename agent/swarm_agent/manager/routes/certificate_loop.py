@@ -242,7 +242,7 @@ class CertificateLoop(SingleLoop):
         record = self._store.view().get(Certificate, name) or Certificate(id=name)
         with_verdict = partial(schedule.checked, misdirected=verdict.misdirected, doubt=verdict.doubt)
         if with_verdict(record) != record:
-            log.info("%s", verdict.misdirected or verdict.doubt or f"{name} leads to the routers")
+            log.info("%s", verdict.misdirected or verdict.doubt or f"{name} points to the routers")
             record = await self._store.update(lambda tx: change(tx, name, with_verdict))
         last = self._checks.get(name)
         pause = min(max(2 * last.pause if last else 0, FIRST_RECHECK), LONGEST_RECHECK) if any(verdict) else 0

@@ -58,7 +58,7 @@ def locate(name: str, resolvers: list[str]) -> list[str]:
             zone = dns.resolver.zone_for_name(record.parent() if alias else record, resolver=resolver)
             return [one.to_text(omit_final_dot=True).lower() for one in (zone, record)]
         record = dns.name.from_text(alias[0])
-    raise _DnsFault(f"the CNAME records lead in a circle through {record}")
+    raise _DnsFault(f"the CNAME records form a loop through {record}")
 
 
 def watch(zone: str, record: str, text: str, resolvers: list[str], seconds: float) -> str:
@@ -130,7 +130,9 @@ def _check_zone_id(session: Any, record: str) -> None:
     """Cloudflare takes a name of another domain for a relative one, and appends the zone's name."""
     zone = session._get(f"/zones/{session.domain_id}")["result"]["name"]
     if not dns.name.from_text(record).is_subdomain(dns.name.from_text(zone)):
-        raise _DnsFault(f"the option zone_id means the zone {zone}; remove it, and give the token rights in each zone")
+        raise _DnsFault(
+            f"the option zone_id selects only the zone {zone}; remove it, and give the token permissions for each zone"
+        )
 
 
 @contextlib.contextmanager

@@ -29,7 +29,7 @@ def _status(address: str, hosts: dict[FloatingState, list[str]]) -> FloatingStat
     problem = ""
     if len(holders) > 1:
         problem = (
-            f"{', '.join(holders)} hold {address} at once, so they do not hear each other; "
+            f"{', '.join(holders)} hold {address} at once, so they do not receive each other's packets; "
             "let VRRP (IP protocol 112, multicast) pass between them, or use a load balancer"
         )
     elif stopped:

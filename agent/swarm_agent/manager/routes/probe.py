@@ -162,7 +162,7 @@ def revise_verdict(cached: NameVerdict, of_zone: Sequence[NameVerdict], overrule
         return faults[0]
     stale = (
         "the name's DNS servers point to the routers, but the leader's resolver does not. Wait until its cache "
-        f"expires, or correct your internal DNS. It finds that {cached.misdirected.removesuffix(_ADD_RECORD)}"
+        f"expires, or correct your internal DNS. The resolver finds that {cached.misdirected.removesuffix(_ADD_RECORD)}"
     )
     return NameVerdict(doubt=max(verdict.doubt for verdict in of_zone) or stale)
 
@@ -173,10 +173,10 @@ def _about(address: str, answer: PortAnswer, nodes: Sequence[Node]) -> str:
         "another web server answers on its port 80" if answer is PortAnswer.OTHER else "its port 80 does not answer"
     )
     if not owners:
-        return f"which is no host of this cluster, and {symptom}"
+        return f"which is not a host of this cluster, and {symptom}"
     host = owners[-1].description.hostname or owners[-1].id
     if not is_router(owners[-1]):
-        return f"which is {host}, but that host is no router"
+        return f"which is {host}, but that host is not a router"
     return f"which is the router {host}, but {symptom}"
 
 

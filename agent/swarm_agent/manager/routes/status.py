@@ -232,7 +232,7 @@ class RouteFacts:
         if is_valid and source is Provenance.SECRET and left < EXPIRES_SOON and record.renew_at <= self._now:
             days = counted(left // DAY, "day")
             found.warnings.append(
-                f"the certificate of {host} expires in {days}: name a new one in {routes.CERTIFICATE}"
+                f"the certificate of {host} expires in {days}: name a new certificate in {routes.CERTIFICATE}"
             )
         return CertificateStatus(
             id=id_of(record.chain) if record.chain else "",

@@ -61,10 +61,12 @@ def choices(view: Reader, volume: Volume) -> str:
     if len(hosts) > 1:
         problem = f"{len(hosts)} hosts have a volume {name}: {listed}"
     elif hosts:
-        problem = f"volume {name} on {listed} may not be the newest, because another host had one too"
+        problem = (
+            f"volume {name} on {listed} may not be the newest, because another host also had a volume of this name"
+        )
     else:
         return (
-            f"no host has volume {name} now, but one had it before; see: swarm volume inspect {name}; "
+            f"no host has volume {name} now, but a host had it before; see: swarm volume inspect {name}; "
             f"to start without data, run: swarm volume adopt {name} NODE --empty --force"
         )
     return f"{problem}; choose with: swarm volume adopt {name} NODE"

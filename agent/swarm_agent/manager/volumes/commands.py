@@ -110,19 +110,19 @@ def cancel_move(tx: Tx, name: str) -> Volume:
 def adopt(tx: Tx, name: str, request: AdoptRequest, rng: random.Random) -> Volume:
     """Make a node's data the volume's current data. Raises NotFound, BadRequest, FailedPrecondition."""
     if not request.node or (request.copy and request.empty):
-        raise BadRequest("name the node that has the data, and at most one of a copy and an empty volume")
+        raise BadRequest("name the node that has the data, and do not combine --copy with --empty")
     node, volume = find_node(tx, request.node), by_name(tx, name)
     host = hostname(tx, node.id)
     if node_is_lost(node):
         raise FailedPrecondition(f"{host} is down; it must be up to take volume {name}")
     if request.generation not in (None, volume.generation if volume is not None else 0):
-        raise FailedPrecondition(f"volume {name} has changed since the consent was given")
+        raise FailedPrecondition(f"volume {name} has changed since you confirmed the command")
     origin = DataOrigin.EMPTY if request.empty else DataOrigin.COPY if request.copy else DataOrigin.ADOPT
     _check_source(tx, name, node, origin, request.copy)
     if volume is not None and origin is DataOrigin.ADOPT and _has_it(tx, volume, node):
         return volume
     if not request.force and (loss := _loss(tx, volume, node, origin)):
-        raise FailedPrecondition(f"{loss}; to go on, repeat the command with --force")
+        raise FailedPrecondition(f"{loss}; to continue, repeat the command with --force")
     return records.replace_data(tx, name, node.id, origin, request.copy, rng=rng)
 
 

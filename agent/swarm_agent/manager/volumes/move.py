@@ -142,5 +142,7 @@ def _host_fault(facts: MoveFacts) -> str:
         if source.report is not None and not holds(found, volume, MarkerState.OPEN, MarkerState.SEALED):
             return f"{source.name} no longer has the data of volume {volume.name}"
         if found is not None and found.containers and source.progress(volume, facts.move).done is not None:
-            return f"container {found.containers[0]} on {source.name} uses volume {volume.name} and is no task; stop it"
+            return (
+                f"container {found.containers[0]} on {source.name} uses volume {volume.name} and is not a task; stop it"
+            )
     return ""

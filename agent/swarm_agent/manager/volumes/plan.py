@@ -172,7 +172,7 @@ class VolumePlan:
             )
         else:
             tx.update(with_new_data(tx, volume, task.node_id, DataOrigin.ANONYMOUS, task.container_id))
-            self.events.append(f"volume {volume.name}: takes over from task {task.name} on {host}")
+            self.events.append(f"volume {volume.name}: takes over the data of task {task.name} on {host}")
 
     # --- volumes with an owner ---------------------------------------------------------------------------------------
 

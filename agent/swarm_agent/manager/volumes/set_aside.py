@@ -35,16 +35,16 @@ def find_standing(volume: Volume | None, copy: SetAside, confirmed: Confirmed) -
     if volume is None:
         return CopyStanding.LAST_COPY, "no managed volume has this name"
     if volume.move is not None or volume.state is VolumeState.ARRIVING:
-        return CopyStanding.IN_USE, "the volume is moving or getting other data"
+        return CopyStanding.IN_USE, "the volume is moving or its data is being replaced"
     if copy.volume_id != volume.id:
-        return CopyStanding.LAST_COPY, "it was never the data of today's volume of this name"
+        return CopyStanding.LAST_COPY, "it never belonged to the current volume of this name"
     is_confirmed = confirmed.get(volume.node_id, {}).get(volume.id) == volume.generation
     if not is_confirmed or volume.hold or volume.state is not VolumeState.READY:
         return CopyStanding.LAST_COPY, f"{volume.hostname or 'its owner'} does not confirm that it has the volume"
     if copy.generation > volume.generation:
         return CopyStanding.LAST_COPY, "it is newer than the volume's data"
     if copy.generation < volume.emptied:
-        return CopyStanding.LAST_COPY, "the volume has started empty since"
+        return CopyStanding.LAST_COPY, "the volume was started empty after this copy was made"
     if copy.generation >= (volume.descends_from or volume.generation):
         return CopyStanding.MOVED, f"left by a move; the volume is on {volume.hostname}"
     return CopyStanding.REPLACED, "replaced by a restore, import or adoption; may have writes that exist nowhere else"

@@ -147,6 +147,6 @@ def _about(view: Reader, service: Service, volume: Volume) -> str:
     if not is_managed(service.spec.labels) and volume.state is not VolumeState.RELEASING:
         return (
             f"volume {name} is managed, so the service's tasks run only on its node, {volume.hostname}; "
-            f"to end that, run: swarm volume release {name}"
+            f"to stop managing the volume, run: swarm volume release {name}"
         )
     return ""

@@ -76,7 +76,7 @@ MEANINGS = {
     ),
     MEMORY: Meaning(
         "{host} is short of memory",
-        "the kernel kills processes when none is left. Find the largest tasks with `swarm ui`, and give them a "
+        "the kernel kills processes when memory runs out. Find the largest tasks with `swarm ui`, and give them a "
         "mem_limit and a mem_reservation, or add memory",
         severity="warning",
     ),
@@ -95,12 +95,13 @@ MEANINGS = {
     ),
     LARGE_PACKETS: Meaning(
         "large packets are lost between {host} and {peer}",
-        "repair the network between them, or lower the MTU of all hosts' interfaces to what it carries. "
-        "The playbook netcheck.yml measures that",
+        "repair the network between them, or lower the MTU of all hosts' interfaces to the path MTU. "
+        "The playbook netcheck.yml measures the path MTU",
     ),
     PYTHON: Meaning(
         "the agent of {host} has lost its Python, and cannot start again",
-        "an upgrade of the distribution does that. Run `swarm upgrade` or the playbook upgrade.yml",
+        "an upgrade of the distribution can remove that Python version. Run "
+        "`swarm upgrade` or the playbook upgrade.yml",
     ),
     CLOCK: Meaning(
         "the clock of {host} differs",

@@ -57,7 +57,7 @@ def check_new(network: Network, hosts: Hosts) -> None:
     """Raises InvalidArgument if a new network would cut a host off."""
     for overlap in find([network], hosts):
         if overlap.vital:
-            raise InvalidArgument(f"{overlap.problem}; choose another subnet, or give none to get a free one")
+            raise InvalidArgument(f"{overlap.problem}; choose another subnet, or omit the subnet to get a free one")
 
 
 def check_joining(networks: Iterable[Network], hostname: str, uses: Sequence[HostUse]) -> list[Overlap]:

@@ -68,7 +68,7 @@ def read_addresses(text: str) -> list[ReceiverAddress]:
     if not 0 < len(found) <= MAX_ADDRESSES:
         raise ValueError(f"it has {len(found)} addresses; write 1 to {MAX_ADDRESSES}, each on its own line")
     if len({one.id for one in found}) < len(found):
-        raise ValueError("it has one address twice")
+        raise ValueError("it lists the same address twice")
     return found
 
 

@@ -316,7 +316,7 @@ def _routes(name: str, values: dict[str, Any], listeners: dict[tuple[int, str], 
     yield DeclaredRoute(hosts, path, *target, listener, RouteRules(**fields), values["own_guards"])
     if others := values.get("redirect_from"):
         if hosts[0].startswith("*"):
-            raise ValueError(f"label {REDIRECT_FROM} leads to the route's first name, which must not be a wildcard")
+            raise ValueError(f"label {REDIRECT_FROM} redirects to the route's first name, which must not be a wildcard")
         yield DeclaredRoute(others, path, rules=RouteRules(redirect=f"https://{hosts[0]}{path}", headers=headers))
 
 
@@ -332,7 +332,7 @@ def _checked(wanted: Routing) -> Routing:
                 f"but the limits are {route_rules.MAX_HEADERS} and {route_rules.MAX_HEADER_BYTES:,}"
             )
         if _loops(route):
-            raise ValueError(f"label {REDIRECT}: {route.rules.redirect} leads back to the same route")
+            raise ValueError(f"label {REDIRECT}: {route.rules.redirect} redirects back to the same route")
     return wanted
 
 

@@ -144,7 +144,7 @@ def read_duration(text: str) -> int:
 
 def _bounded(number: float) -> int:
     if number > limits.NUMBER.most:
-        raise ValueError(f"the value is too large; the limit is {limits.NUMBER.most:,} bytes, nanoseconds or pieces")
+        raise ValueError(f"the value is too large; the limit is {limits.NUMBER.most:,} bytes, nanoseconds or items")
     return int(number)
 
 

@@ -6,7 +6,7 @@ from swarm_agent.engine import IS_IT_RUNNING, EngineError, EngineHttp
 from swarm_agent.model.host.checks import ENGINE
 from swarm_agent.model.objects import Fault
 
-HUNG = Fault(check=ENGINE, detail="a request to it does not end")
+HUNG = Fault(check=ENGINE, detail="a request to the engine timed out")
 
 
 async def findings(engine: EngineHttp) -> list[Fault]:

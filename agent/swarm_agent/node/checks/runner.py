@@ -57,7 +57,7 @@ class HostChecks:
     ) -> None:
         """Add a check. `test` returns its findings, and runs each `every` rounds while it has none. `hung` gives the
         finding while it does not return. `confirm` and `clear`: see `CheckVerdict`."""
-        hung = hung or partial(Fault, check=name, detail="the test does not end", untested=True)
+        hung = hung or partial(Fault, check=name, detail="the check timed out", untested=True)
         self._checks.append(_AddedCheck(name, test, hung, every, CheckVerdict(confirm, clear)))
 
     async def run(self) -> None:

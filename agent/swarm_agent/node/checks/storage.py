@@ -31,7 +31,7 @@ _SANDBOX = (
 
 
 def hung(folder: Path) -> Fault:
-    return Fault(check=STORAGE, subject=str(folder), detail="a write does not end")
+    return Fault(check=STORAGE, subject=str(folder), detail="a test write timed out")
 
 
 async def findings(folder: Path) -> list[Fault]:

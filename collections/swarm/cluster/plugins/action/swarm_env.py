@@ -33,7 +33,7 @@ class ActionModule(Declaring):
         if not isinstance(given or {}, Mapping):
             raise AnsibleActionFail("variables must be a dictionary")
         if odd := [str(name) for name, value in (given or {}).items() if not isinstance(value, str)]:
-            raise AnsibleActionFail(f"the value of {', '.join(odd)} is no text; put it in quotes")
+            raise AnsibleActionFail(f"the value of {', '.join(odd)} is not a string; put it in quotes")
         target = [os.path.normpath(options["for_file"])] if options.get("for_file") else []
         found = {} if file is None else self._imported(file, boolean(options.get("raw") or False))
         values = {name: [value, target or [os.path.basename(str(file))]] for name, value in found.items()}

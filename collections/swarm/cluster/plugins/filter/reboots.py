@@ -21,7 +21,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.r
 def reboot_notes(nodes: Sequence[Json]) -> list[str]:
     """One sentence for each node that needs a reboot, or whose reboot has not ended."""
     return [
-        f"the reboot of {node['hostname']} has not ended; if no run is at work, finish it with {Action.REBOOT_HOST()}"
+        f"the reboot of {node['hostname']} has not ended; if no command or playbook is still "
+        f"rebooting it, finish it with {Action.REBOOT_HOST()}"
         if has_begun(node)
         else f"{node['hostname']}: reboot {reboot_text(node)}"
         for node in nodes

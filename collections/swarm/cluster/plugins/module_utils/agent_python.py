@@ -32,7 +32,7 @@ exit {code}
 def _cause(version: str) -> str:
     return (
         f"The agent cannot start: its Python {version} is gone from this host, as after an upgrade of the "
-        "distribution. `swarm upgrade` and the playbook upgrade.yml install the agent for the present Python."
+        "distribution. `swarm upgrade` and the playbook upgrade.yml install the agent for the current Python."
     )
 
 

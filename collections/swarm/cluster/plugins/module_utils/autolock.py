@@ -39,7 +39,7 @@ def key_for_restart(client: Client, given: str) -> str:
         if given.strip().startswith(KEY_PREFIX):
             return given
         raise UnlockError(
-            f"Autolock is on, so a restart would lock this manager, and the cluster does not tell its unlock key "
+            f"Autolock is on, so a restart would lock this manager, and the cluster did not return its unlock key "
             f"({error}). The agent was left running. Bring the other managers back, or set swarm_unlock_key (the "
             f"module's option unlock_key) to the key, which starts with {KEY_PREFIX}."
         ) from None

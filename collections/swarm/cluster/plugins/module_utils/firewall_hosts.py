@@ -105,7 +105,8 @@ def _ensure(module: Any, record: _Record, known: dict[str, str], wishes: Wishes)
         before = hostfacts.contents(firewall_script.SCRIPT_FILE)
         for port in firewall_script.withdrawn_ports(wishes.public, before, script):
             module.warn(
-                f"Your firewall now has a rule for {port}/tcp, so ours is removed. Yours must admit the visitors."
+                f"Your firewall now has a rule for {port}/tcp, so the cluster's rule is removed. "
+                "Your rule must allow the visitors' traffic."
             )
         actions += firewall_script.present(module, script)
     return actions

@@ -217,7 +217,7 @@ def absent(module: Any) -> list[str]:
     gone = [path for path in (UNIT_FILE, SCRIPT_FILE) if os.path.exists(path)]
     for path in _SAVED if gone else ():
         if re.search("swarm[-_](hosts|input|forward|public)", contents(path)):
-            module.warn(f"{path} has a copy of the cluster's rules, which a boot loads. Save your rules again.")
+            module.warn(f"{path} has a copy of the cluster's rules, which is loaded at boot. Save your rules again.")
     if gone and not module.check_mode:
         unit = Unit(module, SERVICE)
         if UNIT_FILE in gone:

@@ -93,7 +93,9 @@ class LocalNode(Declaration):
         """Raise ClientError if this host manages a cluster other than `cluster_id`."""
         wanted, found = self.params["cluster_id"], (swarm.get("Cluster") or {}).get("ID")
         if wanted and found and wanted != found:
-            raise ClientError(f"this host manages cluster {found}, not {wanted}; it must leave that one first")
+            raise ClientError(
+                f"this host manages cluster {found}, not {wanted}; it must leave its current cluster first"
+            )
 
     def membership(self, action, after, before="inactive"):
         """Record a membership change."""

@@ -102,7 +102,7 @@ def _unreachable_problem(silent, ruling):
     listed = "; ".join(f"{name} ({reason})" for name, reason in silent.items())
     return (
         f"These managers do not answer, and no other manager is in a cluster: {listed}. They may have a cluster, so no "
-        f"new one is created. Bring one of them back. If a host is gone for good, remove it from the group managers."
+        f"new one is created. Bring one of them back. If a host is permanently lost, remove it from the group managers."
     )
 
 

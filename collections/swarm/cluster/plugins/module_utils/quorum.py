@@ -103,7 +103,9 @@ class Quorum:
             self._promote(node_id)
         for node in self._await(lambda it: it["id"] not in ready or it["reachability"] == "reachable"):
             if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
-                self.warnings.append(f"{node['hostname']} is no manager yet; run {Action.INSTALL()} when it is ready")
+                self.warnings.append(
+                    f"{node['hostname']} is not a manager yet; run {Action.INSTALL()} when it is ready"
+                )
         if self._client.get("/swarm-agent/v1/offsite").get("Paused"):
             self.warnings.append(f"the off-site copy is paused, as after any restore; run {verb('offsite resume')}")
         self._client.delete(PATH)

@@ -86,8 +86,8 @@ class Restore:
             wanted = json.loads(self._swarmctl("inspect", wanted))["Snapshot"]["ID"]
         if progress and not progress.backup.startswith(read_id(wanted)):
             raise ClientError(
-                f"these servers already have the state of backup {progress.backup[:8]}; use empty ones, "
-                "or name that backup to go on"
+                f"these servers already have the state of backup {progress.backup[:8]}; use empty servers, "
+                "or name that backup to continue"
             )
         saved = json.loads(self._swarmctl("inspect", progress.backup if progress else wanted))
         signs = [] if self._params["trial"] else self._signs(saved, progress)
@@ -95,7 +95,7 @@ class Restore:
         options["allow_mix"] = self._params["allow_mix"]
         plan = restore_plan.make_plan(saved, self._hosts, time.time(), **options)
         if progress:
-            plan["lines"].insert(0, "An earlier run has restored the state. This one does what is left.")
+            plan["lines"].insert(0, "An earlier run has restored the state. This run does the remaining steps.")
         return {"changed": False, "plan": plan}
 
     def restored(self) -> Json:
@@ -203,10 +203,12 @@ class Restore:
         def of_state() -> Json:
             return dict(self._client.get(OFFSITE)["Copies"][0])
 
-        self._access.wait_until(lambda: (not of_state()["Busy"], "it is busy"), "the state's off-site copy is not made")
+        self._access.wait_until(
+            lambda: (not of_state()["Busy"], "it is busy"), "the state's off-site copy has not finished"
+        )
         if (found := of_state())["State"] != "ok":
             reason = found.get("Problem") or found["State"]
-            raise ClientError(f"the cluster runs, but its state is not off the site: {reason}")
+            raise ClientError(f"the cluster runs, but its state was not copied off-site: {reason}")
 
     def _back_up_state(self) -> None:
         try:

@@ -56,7 +56,7 @@ def link_for(address: str, links: list[Json]) -> str:
         if one.network.network_address < wanted < one.network.broadcast_address:
             return name
     subnets = ", ".join(f"{one.network} on {name}" for one, name in own if not hostfacts.VIRTUAL.match(name))
-    raise ValueError(f"{address} is no host address in this host's subnets ({subnets or 'none'})")
+    raise ValueError(f"{address} is not a host address in this host's subnets ({subnets or 'none'})")
 
 
 def gather(address: str, reached_by: str) -> tuple[Json, list[Json]]:

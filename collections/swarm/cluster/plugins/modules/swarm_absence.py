@@ -114,7 +114,7 @@ def check(client: Client, absence: Absence, params: dict[str, Any]) -> dict[str,
     answer = absence.check(params["accept"])
     writes = losses_on(client, absence.find()["id"])
     if writes and not params["drop_writes"]:
-        advice = f"To reboot without them, {Action.DROP_WRITES()}."
+        advice = f"To reboot and lose these files, {Action.DROP_WRITES()}."
         raise ClientError("\n".join([*writes, advice]))
     costs = [finding["Text"] for finding in answer["Findings"] if finding["Severity"] != "ok"]
     return {"costs": costs + writes, "floating_address": answer["Floating"]}

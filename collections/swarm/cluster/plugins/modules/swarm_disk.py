@@ -109,7 +109,7 @@ def prune_copies(module: AnsibleModule, client: Client, result: dict[str, Any]) 
     plan = disks.plan_prune(client, params["node"], params["volume"], params["copies"], last_copy=params["last_copy"])
     result["kept"] = [describe_copy(copy) for copy in plan.keep]
     for copy in plan.keep:
-        text = f"copy {copy['ID']} of volume {copy['Volume']} stays: {copy['Reason']}"
+        text = f"copy {copy['ID']} of volume {copy['Volume']} was not deleted: {copy['Reason']}"
         text += "; to delete it, set last_copy" if copy["Standing"] == disks.LAST_COPY else ""
         if params["copies"]:
             raise ClientError(text)

@@ -154,10 +154,10 @@ class Env(Declaration):
         if params["variables"] is not None:
             raise ClientError("swarm_env must run through its action plugin")
         if (params["change"] is not None) != (params["state"] == "restored"):
-            raise ClientError("state: restored needs change, and no other state takes it")
+            raise ClientError("state: restored needs the option change, and no other state accepts that option")
         if params["state"] == "restored":
             if params["contents"] or params["exclusive"] or params["names"] == []:
-                raise ClientError("state: restored takes no values, no exclusive and no empty list of names")
+                raise ClientError("state: restored accepts no values, no exclusive and no empty list of names")
             return {}
         if params["state"] in ("absent", "purged"):
             if params["contents"] or (params["names"] is not None) == params["exclusive"]:

@@ -82,7 +82,7 @@ FIELDS = ("Kind", "Name", "Severity", "Text", "Remedy")
 def ask(client: Client, nodes: list[str] | None, all_nodes: bool) -> Any:
     """The manager's report. Raises ClientError."""
     if nodes is not None and (all_nodes or not nodes or not all(nodes)):
-        raise ClientError("nodes must name at least one node, and does not go with all_nodes")
+        raise ClientError("nodes must name at least one node, and cannot be combined with all_nodes")
     return predict_loss(client, nodes or [], of_all=all_nodes)
 
 

@@ -129,7 +129,7 @@ class StackMaintenance(Declaration):
         if page is None:
             return ""
         if re.fullmatch(r"[^\s<]+\.html?", page):
-            raise ClientError(f"page takes HTML, not a file's name; use lookup('ansible.builtin.file', '{page}')")
+            raise ClientError(f"page must be HTML, not a file's name; use lookup('ansible.builtin.file', '{page}')")
         return decode_page(page.encode(errors="surrogateescape"))
 
 

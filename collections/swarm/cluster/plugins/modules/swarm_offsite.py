@@ -170,7 +170,7 @@ def main() -> None:
         if copy.state in ("uncovered", "waiting"):
             module.warn(f"The off-site copy does not cover {copy.volume}: {copy.reason or 'it has no backup yet'}")
     if status.paused:
-        module.warn(f"The off-site copy is paused. If the former cluster is gone for good: {verb('offsite resume')}")
+        module.warn(f"The off-site copy is paused. If the former cluster is permanently gone: {verb('offsite resume')}")
     if status.append_only and result["changed"]:
         module.warn(offsite.APPEND_ONLY)
     copies = [copy.json for copy in status.copies]

@@ -169,7 +169,9 @@ def main() -> None:
     params = module.params
     client = Client(params["socket"], params["timeout"])
     if params["controller"] is not None and len(params["controller"]) != 2:
-        module.fail_json(msg="controller needs two texts: those of /proc/sys/kernel/random/boot_id and /proc/1/stat")
+        module.fail_json(
+            msg="controller needs two strings: the contents of /proc/sys/kernel/random/boot_id and /proc/1/stat"
+        )
     try:
         if params["controller"]:
             refuse_controller(params["controller"])

@@ -307,7 +307,7 @@ class ManagedVolume(Declaration):
             raise ClientError(f"volume {self.name} has changed meanwhile; run the task again")
         if obstacle := entry.find_obstacle(may_start_empty=self.params["empty"]):
             reasons = "; ".join([obstacle, *(text for text in entry.warnings if text not in obstacle)])
-            then = ", and you load the dump" if entry.dump_volume else ""
+            then = ", and you must load the dump yourself" if entry.dump_volume else ""
             advice = f" As a last resort, with empty: true it starts without data{then}." * (entry.way is Way.EMPTY)
             raise ClientError(f"volume {self.name} cannot be recovered: {reasons}.{advice} See {DISASTERS_PAGE}")
         self.recovery = summarize_recovery(entry, volume["Hostname"])
@@ -338,7 +338,9 @@ class ManagedVolume(Declaration):
             output = f"\nThe last output:\n{proof.output}" if proof.output else ""
             raise ClientError(f"the proof of {self.name} {how}: {proof.reason}{output}")
         if proof.is_weak:
-            self.warnings.append(f"the proof of {self.name} has only the result {proof.verdict}: {proof.reason}")
+            self.warnings.append(
+                f"the proof (restore test) of {self.name} has only the result {proof.verdict}: {proof.reason}"
+            )
         self.proof = {
             "result": proof.verdict,
             "reason": proof.reason,
@@ -358,8 +360,8 @@ class ManagedVolume(Declaration):
         )
         backup = backup_reads.find_backup(self.jobs, self.name, term or "")
         if overwrite and not (term and backup.id.startswith(term)):
-            cause = "replace makes a new backup, which the next run could choose and so undo this one"
-            raise ClientError(cause, remedy=f"name the backup by its id; the chosen one is {backup}")
+            cause = "replace makes a new backup, which the next run could choose and so undo this restore"
+            raise ClientError(cause, remedy=f"name the backup by its id; the chosen backup is {backup}")
         placed = backup_reads.fetch_in_place(
             self.jobs, self.name, backup, path, overwrite=overwrite, dry_run=self.check
         )
@@ -438,7 +440,7 @@ class ManagedVolume(Declaration):
         if volume["NodeID"] == node["id"] and not volume.get("Move"):
             return
         if volume["State"] not in ("ready", *PASSING):
-            hint = f" To take the data on {node['hostname']}, set adopt: true." * (volume["State"] == "ambiguous")
+            hint = f" To use the data on {node['hostname']}, set adopt: true." * (volume["State"] == "ambiguous")
             raise ClientError(f"{volumes.volume_status(volume).rstrip('.')}. It cannot move.{hint}")
         source, target = volume["Hostname"], node["hostname"]
         self.note(f"moved volume {self.name} from {source} to {target}", {"node": source}, {"node": target})

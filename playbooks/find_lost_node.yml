@@ -69,7 +69,7 @@
         fail_msg: >-
           {{ swarm_named_node }} answers over ssh and is still its old node, so its data is newer than any backup and its
           tasks may run. Nothing was changed. Bring it back: see {{ 'verb' | swarm.cluster.remedy('status') }}, and
-          `systemctl status swarm-agent` on that host. To give it up, switch it off or reinstall it first.
+          `systemctl status swarm-agent` on that host. To replace it anyway, switch it off or reinstall it first.
         quiet: true
 
     - name: Note what the lost node was

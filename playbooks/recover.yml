@@ -52,8 +52,8 @@
       ansible.builtin.assert:
         that: ansible_play_hosts | length == ansible_play_hosts_all | length
         fail_msg: >-
-          {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }} answers, but has given no report. Mend
-          that, or switch it off if it is lost.
+          {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }} answers, but has given no report.
+          Fix its error, or switch it off if it is lost.
         quiet: true
       run_once: true
       any_errors_fatal: true

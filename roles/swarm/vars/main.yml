@@ -101,7 +101,7 @@ swarm_variables:
   swarm_router_firewall:
     description: >-
       Whether to open a router's ports 80 and 443 in ufw, in firewalld's default zone and, with C(swarm_firewall), in
-      iptables and nftables. A port that has a rule is left alone. It also admits VRRP for C(swarm_router_address).
+      iptables and nftables. A port that has a rule is left alone. It also allows VRRP for C(swarm_router_address).
     type: bool
     default: true
   swarm_router_notice:
@@ -178,7 +178,7 @@ swarm_variables:
       Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as
       C({acme_contact: [ops@example.com], managed_volumes: true}). Omitted settings stay as they are. Managers on
       very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}). A key here
-      wins over a variable for the same setting.
+      overrides a variable for the same setting.
     type: dict
     allowed_keys: [access_log, acme_ca, acme_contact, acme_directory, acme_dns_domains, acme_dns_options,
                    acme_dns_provider, acme_dns_resolvers, acme_dns_wait, acme_eab_id, acme_eab_key, autolock,
@@ -253,13 +253,14 @@ swarm_variables:
     type: int
     default: 300
   swarm_replacement:
-    description: The host of the inventory that C(replace_node.yml) puts in the node's place. By default, the node's own.
+    description: The host of the inventory that C(replace_node.yml) puts in the node's place. By default, the node's own
+      host.
     type: str
     default: ""
   swarm_abandon_volumes:
     description: >-
       Whether C(remove_node.yml) may remove a node that still owns managed volumes. Their data stay on its disk, and
-      their tasks wait until you recover them. It also lets a recovery go on although some data has no backup.
+      their tasks wait until you recover them. It also lets a recovery continue although some data has no backup.
     type: bool
     default: false
   swarm_allow_mix:
@@ -353,7 +354,8 @@ swarm_variables:
     type: str
     default: ""
   swarm_backup_id:
-    description: State backup in that repository that a restore takes, as an id or a time such as yesterday. Empty means the newest.
+    description: State backup in that repository that a restore uses, as an id or a time such as yesterday. Empty means
+      the newest.
     type: str
     default: ""
   swarm_snapshot_folder:

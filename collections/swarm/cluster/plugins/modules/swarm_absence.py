@@ -9,7 +9,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_absence
-short_description: Take a node out of service for a reboot, and back
+short_description: Take a node out of service for a reboot, and return it to service
 description:
   - The steps of the playbook C(swarm.cluster.reboot) that run on a manager.
   - Unlike a drain, an absence leaves volumes on their host, and moves each service's tasks one at a time.
@@ -54,7 +54,7 @@ options:
     default: 0
   drop_writes:
     description:
-      - Whether tasks may be replaced that have written files to their own copies of a project's folder.
+      - Whether to replace tasks that have written files to their own copies of a project's folder.
     type: bool
     default: false
   ignore_services:

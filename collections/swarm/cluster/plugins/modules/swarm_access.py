@@ -14,9 +14,9 @@ description:
   - Every manager accepts the key for the system user C(swarm-access), which has no shell. The module runs on a manager.
   - The options are the whole grant. They replace what a key of this name has, so an omitted O(allow) or O(expires)
     removes that. O(state=granted) only adds to a key.
-  - It warns of each manager on which keys cannot log in, and fails if that holds for all. It also warns of a stack that
-    does not exist, and of privileges that amount to root.
-  - Where the key logs in as another user, it keeps the rights of that user.
+  - It warns of each manager on which keys cannot log in, and fails if keys cannot log in on any manager. It also warns
+    of a stack that does not exist, and of privileges that amount to root.
+  - Where the key logs in as another user, it keeps the permissions of that user.
 version_added: 0.7.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -32,7 +32,7 @@ options:
   state:
     description:
       - V(absent) removes the key, and ends its connections.
-      - V(granted) adds O(allow) to a key that exists, and sets O(expires) if given. All else about the key stays.
+      - V(granted) adds O(allow) to a key that exists, and sets O(expires) if given. Its other settings do not change.
         A later task with V(present) removes the privileges that it does not list.
     type: str
     choices: [present, absent, granted]
@@ -60,7 +60,7 @@ options:
     default: []
   expires:
     description:
-      - When the key stops working, as an RFC 3339 time or as a date. A date means its beginning in UTC.
+      - When the key stops working, as an RFC 3339 time or as a date. A date means 00:00 UTC on that day.
       - If omitted with O(state=present), the key does not expire.
     type: str
 seealso:

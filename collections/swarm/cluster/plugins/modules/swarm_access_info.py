@@ -11,7 +11,7 @@ DOCUMENTATION = r"""
 module: swarm_access_info
 short_description: Read the cluster's access keys
 description:
-  - Returns the ssh keys that have a role, also the expired ones. The module runs on a manager.
+  - Returns the ssh keys that have a role, including expired keys. The module runs on a manager.
 version_added: 0.7.0
 author:
   - swarm.cluster contributors (@swarm-cluster)

@@ -24,7 +24,7 @@ description:
   - It installs wireguard-go if the kernel lacks WireGuard and the distribution has that package.
   - It keeps needrestart from restarting the agent, the router, the floating address and the engine.
   - A version below the feature level of the host's cluster is refused.
-  - A manager with autolock is unlocked after its restart, with the key that it told before.
+  - A manager with autolock is unlocked after its restart, with the unlock key that the module read beforehand.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -84,7 +84,7 @@ options:
   router_address:
     description:
       - A floating IPv4 address that this router shares with others in its subnet. The module installs keepalived if it
-        is missing, and leaves C(keepalived.service) alone. O(router_firewall) also admits its packets.
+        is missing, and leaves C(keepalived.service) alone. O(router_firewall) also allows its VRRP packets.
       - If empty, or with an empty O(router_unit), the address is removed. If omitted, it stays as it is.
     type: str
     version_added: 0.6.0

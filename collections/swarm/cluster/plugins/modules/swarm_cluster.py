@@ -14,7 +14,7 @@ description:
   - V(present) creates a cluster if the host is not in one. If the host is a manager, it applies the settings.
   - V(joined) joins a cluster with a token; V(left) leaves it.
   - With V(joined), a clone of another host drops the copied identity and joins as a new node. A member that reaches no
-    manager gets O(remote_addrs) and keeps its identity. So does one whose certificate has expired; it needs
+    manager gets O(remote_addrs) and keeps its identity. So does a member whose certificate has expired; it needs
     O(join_token).
   - Omitted settings are not changed.
 version_added: 0.1.0
@@ -239,8 +239,8 @@ options:
     version_added: 0.6.0
   check_names:
     description:
-      - Whether the leader checks that a name reaches the routers before its first order. A new cluster does.
-        Turn it off if the leader cannot reach the cluster's public addresses.
+      - Whether the leader checks that a name reaches the routers before it orders the name's first certificate. The
+        check is on in a new cluster. Turn it off if the leader cannot reach the cluster's public addresses.
     type: bool
     version_added: 0.5.0
   local_ca:
@@ -257,7 +257,7 @@ options:
     version_added: 0.5.0
   proxy_protocol:
     description:
-      - Whether the O(trusted_proxies) pass TCP connections on and name the client with the PROXY protocol.
+      - Whether the O(trusted_proxies) forward TCP connections and send the client's address with the PROXY protocol.
     type: bool
     version_added: 0.5.0
   access_log:
@@ -267,14 +267,15 @@ options:
     version_added: 0.5.0
   notify:
     description:
-      - The addresses that are told about problems, as Apprise writes them, and optionally C(heartbeat=URL). They are
+      - The Apprise URLs that are notified of problems, and optionally C(heartbeat=URL). They are
         stored as the secret C(notify_vN). Empty means none.
     type: list
     elements: str
     version_added: 0.6.0
   notify_after:
     description:
-      - How long a problem must last before it is sent, and how long it must be gone. Empty means C(2m).
+      - How long a problem must last before it is sent, and how long it must be gone to count as resolved. Empty means
+        C(2m).
     type: str
     version_added: 0.6.0
   notify_name:
@@ -288,7 +289,7 @@ options:
         and routers. It needs 4790/udp between the hosts, and on each host WireGuard in the kernel or wireguard-go.
       - A change restarts no task. The module waits until each host that is not down has confirmed it.
       - V(false) needs 4789/udp between the hosts. If they get no answer there, their traffic stops, and the module
-        fails. The setting stays.
+        fails. The setting is not rolled back.
       - If omitted, a new cluster is encrypted if this host's address or one of O(host_addresses) is public, and an
         existing cluster stays as it is.
     type: bool

@@ -22,7 +22,8 @@ extends_documentation_fragment:
 options:
   state:
     description:
-      - V(pruned) deletes set-aside copies. Data that a restore or an import has replaced needs O(volume) or O(copies).
+      - V(pruned) deletes set-aside copies. To delete data that a restore or an import has replaced, set O(volume) or
+        O(copies).
       - V(released) frees three quarters of the reserve on the full disks of O(node).
     type: str
     choices: [pruned, released]
@@ -42,7 +43,7 @@ options:
     elements: str
   last_copy:
     description:
-      - Also delete a copy that may be the last one of its volume. It needs O(volume) or O(copies).
+      - Also delete a copy that may be the last copy of its volume. It needs O(volume) or O(copies).
     type: bool
     default: false
 seealso:

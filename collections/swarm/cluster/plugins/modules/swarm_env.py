@@ -36,7 +36,7 @@ options:
     default: present
   variables:
     description:
-      - The values by name. Each must be a text. They win over those in O(file).
+      - The values by name. Each must be a string. They override the values in O(file).
     type: dict
   file:
     description:
@@ -44,7 +44,7 @@ options:
     type: path
   raw:
     description:
-      - Whether quotes, C($) and C(#) in O(file) are parts of the values.
+      - Whether quotes, C($) and C(#) in O(file) are literal characters of the values.
     type: bool
     default: false
   for_file:

@@ -13,7 +13,7 @@ short_description: Admit the cluster's hosts in a host's firewall
 description:
   - Opens the cluster's ports, for its hosts only, in an active ufw or firewalld. It does the same in a plain iptables
     or nftables rule set with a default-deny policy. A host without any of these stays as it is.
-  - The rules last through a reboot. They only accept, and the module changes no other rule.
+  - The rules persist across reboots. They only accept traffic, and the module changes no other rule.
 version_added: 0.7.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -53,7 +53,7 @@ options:
     default: {}
   router:
     description:
-      - Whether a plain rule set admits everybody to the ports 80 and 443. A port that has a rule is left alone.
+      - Whether a plain rule set allows all sources on the ports 80 and 443. A port that has a rule is left alone.
         M(swarm.cluster.swarm_agent) opens them in ufw and firewalld.
     type: bool
     default: false

@@ -44,7 +44,8 @@ options:
     default: false
   address_is_open:
     description:
-      - Whether the role C(paths) will choose between several addresses, so that they are no finding.
+      - Whether the role C(paths) will choose between several addresses, so that having several is not reported as a
+        problem.
     type: bool
     default: false
     version_added: 0.7.0

@@ -61,7 +61,7 @@ expired:
   sample: false
   version_added: 0.7.0
 error:
-  description: What the host says is wrong with its membership, or an empty text.
+  description: The host's membership error, or an empty string.
   type: str
   returned: always
   sample: ""
@@ -82,7 +82,7 @@ node_addr:
   returned: always
   sample: 10.77.0.11
 manager_addrs:
-  description: The addresses of the managers, as the host last heard them.
+  description: The addresses of the managers, as the host last received them.
   type: list
   elements: str
   returned: always

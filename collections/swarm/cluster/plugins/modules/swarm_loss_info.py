@@ -22,7 +22,7 @@ extends_documentation_fragment:
 options:
   nodes:
     description:
-      - Hostnames or ids of the nodes that are lost at one time.
+      - Hostnames or ids of the nodes that are lost at the same time.
     type: list
     elements: str
   all_nodes:
@@ -44,7 +44,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 severity:
-  description: That of the worst finding, V(bad), V(warning) or V(ok).
+  description: The severity of the worst finding, V(bad), V(warning) or V(ok).
   type: str
   returned: success
   sample: warning

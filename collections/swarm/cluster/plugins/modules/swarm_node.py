@@ -123,7 +123,7 @@ options:
       - Whether to wait until a drained node has no running tasks and its volumes have moved, until a role change takes
         effect, and until a router serves.
       - After a drain, and after the node has become active, it also waits for the tasks of the managed volumes that
-        the node had. Those that do not run give a warning.
+        the node had. It warns of tasks that do not run.
     type: bool
     default: true
   wait_timeout:

@@ -15,9 +15,9 @@ description:
     The module runs on a manager.
   - It tests a new repository or new keys before it stores them, and waits for the first copy. Check mode only reads.
   - Each run also tests whether the keys can destroy the backups; see RV(protection). If they may not delete backups,
-    the cluster expires none there.
+    the cluster applies no retention there.
   - It warns of each volume that the copy does not cover. If it changes nothing, a late or failed copy is a warning too.
-  - Keep O(repository), O(keys) and O(password) outside the cluster. They bring everything back.
+  - Keep O(repository), O(keys) and O(password) outside the cluster. You need them to restore the cluster.
 version_added: 0.7.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -27,7 +27,7 @@ extends_documentation_fragment:
 options:
   state:
     description:
-      - V(absent) ends the copies. The repository keeps what it has, and state backups stay on.
+      - V(absent) turns the off-site copy off. The repository keeps its backups, and state backups stay on.
     type: str
     choices: [present, absent]
     default: present
@@ -43,7 +43,7 @@ options:
   password:
     description:
       - The password of the state backups. If they are off, it is required, and turns them on.
-      - If they are on, the module fails unless it is theirs.
+      - If state backups are on, the module fails unless this is their password.
     type: str
   resume:
     description:
@@ -53,7 +53,7 @@ options:
     default: false
   wait_timeout:
     description:
-      - Seconds to wait for the first copy. It goes on after a timeout.
+      - Seconds to wait for the first copy. Copying continues after a timeout.
     type: int
     default: 3600
 """
@@ -70,15 +70,15 @@ RETURN = r"""
 copies:
   description:
     - One entry for C(_state) and for each volume. C(State) is ok, waiting, copying, late, failed, paused or uncovered.
-      C(Last) is the newest backup off the site. C(Problem) and C(Reason) say what is wrong or missing.
+      C(Last) is the newest off-site backup. C(Problem) and C(Reason) say what is wrong or missing.
   type: list
   elements: dict
   returned: success
   sample: [{Volume: cache, State: uncovered, Busy: false, Reason: it has no backups}]
 protection:
   description:
-    - Whether the backups outlast somebody who has O(keys). V(unusable) means that the stored keys may not delete
-      restic's locks. Check mode and a paused copy give V(untested).
+    - Whether the backups are safe from deletion by somebody who has O(keys). V(unusable) means that the stored keys may
+      not delete restic's locks. Check mode and a paused copy give V(untested).
   type: str
   choices: [protected, unprotected, unusable, untested]
   returned: if O(state=present)

@@ -11,8 +11,8 @@ DOCUMENTATION = r"""
 module: swarm_quorum
 short_description: Inspect and recover a cluster's quorum
 description:
-  - These are the steps of the playbook C(swarm.cluster.recover). Use that, because it first compares all hosts.
-  - A recovery cannot be undone. The other managers give up their state when they hear of it.
+  - These are the steps of the playbook C(swarm.cluster.recover). Use the playbook, because it first compares all hosts.
+  - A recovery cannot be undone. The other managers discard their state when they learn of the recovery.
 version_added: 0.7.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -36,7 +36,7 @@ options:
     choices: [inspected, following, restored, finished]
     default: inspected
   lost:
-    description: The ids of the nodes that are lost for good, for O(state=restored).
+    description: The ids of the nodes that are permanently lost, for O(state=restored).
     type: list
     elements: str
     default: []
@@ -55,7 +55,8 @@ options:
     description: With O(state=inspected), this key unlocks a locked manager. Check mode leaves it locked.
     type: str
   state_dir:
-    description: The agent's state folder. It tells a member whose agent is stopped from a host outside the cluster.
+    description: The agent's state folder. It distinguishes a member whose agent is stopped from a host outside the
+      cluster.
     type: path
     default: /var/lib/swarm-agent
   wait_timeout:
@@ -77,7 +78,7 @@ report:
   returned: with O(state=inspected)
   sample: {State: active, HasLeader: false}
 lost:
-  description: Those of O(lost) that have not reported to the new leader.
+  description: The nodes in O(lost) that have not reported to the new leader.
   type: list
   elements: str
   returned: with O(state=restored)

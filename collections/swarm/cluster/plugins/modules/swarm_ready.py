@@ -29,7 +29,8 @@ options:
     elements: str
   managers:
     description:
-      - Whether all managers must be reachable, also those that O(nodes) leaves out. A leader is always required.
+      - Whether all managers must be reachable, including managers that O(nodes) leaves out. A leader is always
+        required.
     type: bool
     default: true
     version_added: 0.6.0

@@ -28,8 +28,8 @@ options:
     default: identified
   controller:
     description:
-      - The texts of C(/proc/sys/kernel/random/boot_id) and C(/proc/1/stat) on the machine that runs Ansible. The module
-        fails if that is this host.
+      - The contents of C(/proc/sys/kernel/random/boot_id) and C(/proc/1/stat) on the machine that runs Ansible. The
+        module fails if that is this host.
     type: list
     elements: str
   address:
@@ -67,7 +67,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 boot:
-  description: A text that changes with each reboot, also that of a container.
+  description: A string that changes with each reboot, even if the host is a container.
   type: str
   returned: success
   sample: 0c9d8f0e-5d0b-4c56-a3a1-0f6f3b1e7c11.4

@@ -14,7 +14,7 @@ description:
   - Restores the managed volumes of lost nodes from their newest backups, removes the nodes, and waits for the tasks.
     It runs on a manager that has a quorum. After an interruption, run it again.
   - No managed volume starts empty. If some data has no backup, the module fails before it changes anything.
-  - Check mode returns the plan, also if it has refusals. For the plan, hosts read the lists of backups.
+  - Check mode returns the plan, even if a real run would be refused. For the plan, hosts read the lists of backups.
 version_added: 0.7.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -25,7 +25,7 @@ options:
   nodes:
     description:
       - IDs of the lost nodes. The module waits up to 90 seconds until they count as down.
-      - A node that was removed counts while a volume names it as its owner. Other unknown IDs change nothing.
+      - A removed node is accepted as long as a volume names it as its owner. Other unknown IDs change nothing.
     type: list
     elements: str
     required: true
@@ -45,7 +45,7 @@ options:
     version_added: 0.8.0
   abandon_volumes:
     description:
-      - Whether to go on although some data has no backup. The tasks of such a managed volume keep waiting. A service
+      - Whether to continue although some data has no backup. The tasks of such a managed volume keep waiting. A service
         that follows a successor starts there without its other volumes and folders.
     type: bool
     default: false

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_restore
-short_description: Bring a lost cluster's state back from a repository
+short_description: Restore a lost cluster's state from a repository
 description:
   - The steps of the playbook C(swarm.cluster.restore_cluster) that run on the first new manager.
   - Between V(restored) and V(finished), the other hosts join and M(swarm.cluster.swarm_recovery) restores the volumes.
@@ -24,7 +24,7 @@ options:
   state:
     description:
       - V(checked) fails if one of O(hosts) is in a cluster, unless an unfinished restore has formed it.
-      - V(planned) reads the repository, and looks whether the original cluster still runs. It changes nothing.
+      - V(planned) reads the repository, and checks whether the original cluster still runs. It changes nothing.
       - V(restored) makes this host the only manager. All nodes of the backup count as down.
       - V(finished) turns the backups on again, and waits for a new state backup.
     type: str

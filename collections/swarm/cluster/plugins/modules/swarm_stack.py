@@ -39,9 +39,9 @@ options:
     default: present
   mode:
     description:
-      - What the files mean. With V(stack), they mean what they mean to C(docker stack deploy).
-      - With V(compose), they mean what they mean to C(docker compose up), and the module does what C(swarm deploy)
-        does. It reads C(.env), builds images, brings the project's files, and runs jobs before the services that
+      - How the compose files are interpreted. V(stack) interprets them as C(docker stack deploy) does.
+      - V(compose) interprets them as C(docker compose up) does, and the module does what C(swarm deploy)
+        does. It reads C(.env), builds images, uploads the project's files, and runs jobs before the services that
         need them. Changed secrets and configs always get a new name, and unused old ones are removed.
     type: str
     choices: [stack, compose]
@@ -73,7 +73,7 @@ options:
   env:
     description:
       - Values for C(${NAME}) in the file, and for variables that are listed without a value.
-      - They win over the variables that the cluster keeps for the stack; see M(swarm.cluster.swarm_env).
+      - They override the variables that the cluster keeps for the stack; see M(swarm.cluster.swarm_env).
     type: dict
   versioned:
     description:
@@ -113,7 +113,7 @@ options:
   platform:
     description:
       - With O(mode=compose), the platform to build images for, such as V(linux/amd64). By default, the builder's own.
-      - A service's own C(platform) wins. A builder with another processor needs an emulator.
+      - A service's own C(platform) takes precedence. A builder with another processor needs an emulator.
     type: str
     version_added: 0.8.0
   no_build:
@@ -135,13 +135,13 @@ options:
     description:
       - With O(mode=compose), whether empty variables, empty files, or files that git has not fetched may replace
         deployed ones.
-      - It also allows the lack of a compose file or a variable that the running deployment had.
+      - It also allows omitting a compose file or a variable that the running deployment had.
     type: bool
     default: false
     version_added: 0.7.0
   allow_older:
     description:
-      - With O(mode=compose), whether the files' git commit may lack the one that the stack runs.
+      - With O(mode=compose), whether to deploy a git commit whose history lacks the currently deployed commit.
     type: bool
     default: false
     version_added: 0.7.0

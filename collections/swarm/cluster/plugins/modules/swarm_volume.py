@@ -30,14 +30,14 @@ options:
     description:
       - V(present) checks that the volume is managed and ready, and moves it to O(node). Its tasks stop for the last
         part of a move.
-      - V(released) ends the management and keeps the data. V(absent) deletes the data. Both are refused while a
+      - V(released) stops managing the volume and keeps the data. V(absent) deletes the data. Both are refused while a
         service needs the volume.
       - V(recovered), from 0.7.0 on, restores the newest backup if the owner is down or was removed, or if the data has
         vanished from it. Switch a lost owner off first. The cluster asks every place that could have a backup, also in
         check mode. If a running host has the data itself, that is adopted instead. Any other volume stays as it is.
-      - V(verified), from 0.7.0 on, proves the newest backup on each run. A host restores it into a scratch folder and
-        starts the service on it without a network. The module fails if the proof fails or is postponed, and reports a
-        change only if it has replaced a damaged file. Check mode runs no proof.
+      - V(verified), from 0.7.0 on, runs a proof (restore test) of the newest backup on each run. A host restores it
+        into a scratch folder and starts the service on it without a network. The module fails if the proof fails or is
+        postponed, and reports a change only if it has replaced a damaged file. Check mode runs no proof.
       - V(fetched), from 0.8.0 on, adds the missing files of O(path) from a backup to the live volume. The module fails
         if other files there differ from the backup, unless O(replace) is set. Never use it for a database's files.
       - V(copied), from 0.8.0 on, replaces the data with a backup of the volume O(source), on each run. The tasks
@@ -103,8 +103,8 @@ options:
   wait:
     description:
       - Whether to wait until the change is complete. After a move, an adoption or a recovery, that is when the
-        volume's tasks run. A task that fails or is late fails the module. One that waits for a user, as for another
-        volume, gives a warning. A recovery always waits for the backup's download.
+        volume's tasks run. A task that fails or is late fails the module. A task that needs a user's action, for
+        example on another volume, gives a warning. A recovery always waits for the backup's download.
     type: bool
     default: true
   wait_timeout:
@@ -187,7 +187,7 @@ recovery:
       type: dict
       sample: {id: 4f1c9a07, time: "2026-03-02T03:00:04Z", age: 25200, dump: false, size: 4823, place: /mnt/backups}
     dump_volume:
-      description: The volume that gets a dump as the file C(dump), or an empty text.
+      description: The volume that gets a dump as the file C(dump), or an empty string.
       type: str
     missing_images:
       description: One sentence for each service whose image is lost. The module then does not wait for the tasks.
@@ -196,7 +196,8 @@ recovery:
 proof:
   description:
     - What the proof has shown. Empty in check mode and without O(wait).
-    - Its C(result) is V(checked), V(healthy), V(started), V(restored) or V(read). C(reason) says why it shows no more.
+    - Its C(result) is V(checked), V(healthy), V(started), V(restored) or V(read). C(reason) says why the result is not
+      stronger.
   type: dict
   returned: success with O(state=verified)
   version_added: 0.7.0

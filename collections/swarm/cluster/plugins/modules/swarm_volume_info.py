@@ -55,9 +55,9 @@ volumes:
     - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk,
       or lacks a folder that is an anonymous volume.
     - C(proof.state) is V(none), V(off), V(waiting), V(ok), V(failed) or V(overdue). C(proof.time) is when a backup was
-      last proven, and C(proof.verdict) what that has shown. From release 0.7.0 on, like C(offsite).
+      last proven, and C(proof.verdict) is the result of that proof. From release 0.7.0 on, like C(offsite).
     - C(offsite.state) is V(uncovered), V(waiting), V(copying), V(ok), V(late), V(failed) or V(paused). C(offsite.time)
-      is that of the newest backup that survives the loss of all hosts.
+      is the time of the newest backup that survives the loss of all hosts.
   type: list
   elements: dict
   returned: always

@@ -163,7 +163,7 @@ def test_a_router_that_loses_its_link_to_a_task_gives_way_and_updates_go_on(lab,
         lab.cut(holder.name, far.name)
         [named] = eventually(lambda: [it for it in problems(third) if it["kind"] == "link"], WAIT)
         assert holder.name in named["text"] and far.name in named["text"]
-        assert f"{holder.name} may reach no task of shop" in named["reason"]
+        assert f"{holder.name} may be unable to reach any task of shop" in named["reason"]
         eventually(lambda: only_holder(lab) is not holder and ask(floating(lab), "shop.test", trust), WAIT)
         assert [health(host) for host in (holder, far, third)] == ["503", "200", "200"]
         eventually(lambda: "is ready only on some routers" in third.exec("swarmctl explain shop").out, WAIT)
@@ -195,7 +195,7 @@ def test_it_works_beside_a_firewall_and_another_keepalived_and_gives_all_back(la
     config = f"vrrp_instance own {{\ninterface eth0\n{same_id}\nversion 3\nvirtual_ipaddress {{\n{theirs}\n}}\n}}\n"
     host.exec("cat > /etc/keepalived/keepalived.conf && systemctl start keepalived", stdin=config)
     host.exec("for port in 22 2377 7946 4789; do ufw allow $port; done; ufw logging off; ufw --force enable")
-    eventually(lambda: "do not hear each other" in problem(holder) or only_holder(lab) is host, WAIT)
+    eventually(lambda: "do not receive each other's packets" in problem(holder) or only_holder(lab) is host, WAIT)
     changed = site(user, floating(lab).address, "-e", "swarm_cluster_address=eth0").changed
     assert [name for name, count in changed.items() if count] == [host.name]
     holder.docker(f"node update --availability drain {host.name}")

@@ -175,7 +175,7 @@ def taking_over(name, container):
 async def test_an_anonymous_volume_is_taken_over_when_its_container_has_stopped_also_after_a_crash(source, name):
     order = taking_over(name, container := source.engine.docker("run", "-d", "-v", "/db/", IMAGE))
     source.order(own=[order])
-    assert not (await source.found(name, lambda it: "still has the data of /db" in it.error)).marker
+    assert not (await source.found(name, lambda it: "is still running with the data of /db" in it.error)).marker
     source.engine.docker("exec", container, "sh", "-c", "echo late > /db/file")
     source.engine.docker("kill", container)
     await source.owns(order)
@@ -415,7 +415,7 @@ async def test_each_side_talks_only_to_the_node_of_its_order(source, target, nam
     source.order(own=[own], send=[replace(target.transfer(own, MovePhase.COPY), peer_id="third")])
     async with Tunnel.dial(GREETING, (source.address, source.port), tls.client_context(target.certificate)) as tunnel:
         await tunnel.send(PassRequest(name, "m1", final=False))
-        assert "did not tell it to send" in (await tunnel.receive(PassVerdict)).error
+        assert "has not instructed the source host to send" in (await tunnel.receive(PassVerdict)).error
     monkeypatch.setattr(moves, "PATIENCE", 0)
     target.order(receive=[replace(source.transfer(own, MovePhase.COPY), peer_id="third")])
     assert "another node (source) answers" in await target.move_error()
@@ -540,7 +540,7 @@ async def test_a_task_waits_while_the_volumes_own_disk_is_not_mounted(source, be
     own = await source.create(name)
     subprocess.run(["mount", "-t", kind, "disk", source.data(name)], check=True)  # noqa: ASYNC221
     source.order(own=[own])
-    await source.found(name, lambda it: "another one than before" in it.doubt)
+    await source.found(name, lambda it: "a different folder" in it.doubt)
     own = replace(own, id=f"{own.id}-on-disk")
     await source.owns(replace(own, origin=DataOrigin.ADOPT))
     await source.found(name, lambda it: it.stamp and not it.doubt)
@@ -559,4 +559,4 @@ async def test_a_task_waits_on_a_snapshot_from_before_the_last_backup(source, be
     known = (await source.found(name, lambda it: it.stamp > before)).stamp
     for number, folder in enumerate(folders):
         shutil.copytree(tmp_path / str(number), folder, dirs_exist_ok=True)
-    await waits_until_accepted(source, bench, replace(own, stamp=known), "older than the cluster knew")
+    await waits_until_accepted(source, bench, replace(own, stamp=known), "older than the cluster last recorded")

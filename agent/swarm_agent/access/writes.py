@@ -69,9 +69,7 @@ class UsedByOthers(Forbidden):
     kind = "used-by-others"
 
     def __init__(self, obj: Network | Secret | Config) -> None:
-        super().__init__(
-            f"{obj.KIND} {obj.spec.name} was not removed, because something outside this key's stacks uses it"
-        )
+        super().__init__(f"{obj.KIND} {obj.spec.name} stays, because something outside this key's stacks uses it")
 
 
 def transact(grant: Grant, tx: Tx, fn: Callable[[Tx], R]) -> R:

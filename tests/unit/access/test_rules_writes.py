@@ -211,7 +211,7 @@ def test_what_other_stacks_have_does_not_exist_for_a_key(world):
         with pytest.raises(ClusterError, match=text):
             world.as_key(change)
     assert world.refusal(mounting, "secret=blog_key") == ""
-    assert "not of the stack shop" in world.refusal(
+    assert "not belong to the stack shop" in world.refusal(
         lambda tx: secrets.relabel(tx, Secret, key.id, 1, replace(key.spec, labels={STACK: "shop"}))
     )
 
@@ -376,7 +376,7 @@ def test_a_key_removes_no_password_that_backups_need(world):
     plan = replace(state.plan, password_secret="shop_key")
     for changes in ({"plan": plan}, {"former": [FormerRepository(plan=plan)]}, {"former_password": "SHOP_key"}):
         world.tx.update(replace(state, **changes))
-        assert "opens backups" in world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key"))
+        assert "secret shop_key is needed" in world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key"))
     world.tx.update(replace(state, plan=plan, snapshots=[]))
     assert world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key")) == ""
 
@@ -410,7 +410,7 @@ def test_a_key_keeps_and_revives_only_its_own_history(world):
         world.as_key(lambda tx: secrets.revive(tx, key.id, "blog_a"), stacks=["blog"])
     assert grants_in(world.refusal(lambda tx: secrets.revive(tx, key.id, "blog_a"))) == ["name=blog_a"]
     assert world.refusal(lambda tx: secrets.revive(tx, key.id, "shop_key")) == ""
-    assert "not of the stack shop" in world.refusal(lambda tx: history.begin(tx, Beginning(stack="blog"), RNG))
+    assert "not belong to the stack shop" in world.refusal(lambda tx: history.begin(tx, Beginning(stack="blog"), RNG))
 
 
 def test_a_refusal_does_not_turn_the_id_of_another_stacks_network_into_its_name(world):

@@ -38,7 +38,7 @@ def test_another_user_of_that_name_is_left_alone_with_a_warning(monkeypatch: pyt
     warnings: list[str] = []
     user = access_user.AccessUser(SimpleNamespace(warn=warnings.append), "/run/swarm-agent/docker.sock")
     assert not user.actions and not user.needs_restart and "another user" in warnings[0]
-    assert "is not the cluster's" in ssh_login.check().problems[0]
+    assert "was not created by the cluster" in ssh_login.check().problems[0]
 
 
 def test_swarm_host_lists_managers_and_wins_over_docker_host(monkeypatch: pytest.MonkeyPatch) -> None:

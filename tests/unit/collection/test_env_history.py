@@ -132,7 +132,7 @@ async def test_the_modules_list_restore_and_purge(shop, module):
         results = [await module("swarm_env", check=check, stack="shop", **options) for check in (True, False, False)]
         assert [it["changed"] for it in results] == [True, True, False] and "hunter" not in str([results, listed])
     assert stored(shop) == {"A": "hunter"} and list_kept(shop) == ["dev"]
-    assert "needs change" in (await module("swarm_env", stack="shop", state="restored"))["msg"]
+    assert "option change" in (await module("swarm_env", stack="shop", state="restored"))["msg"]
 
 
 async def test_the_web_page_hides_a_replaced_or_deleted_value_that_a_service_still_has(shop):

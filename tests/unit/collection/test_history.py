@@ -253,7 +253,7 @@ async def test_down_names_the_sites_that_lose_their_login_service(shop):
     labels = {"swarm.http.host": "a.test", "swarm.http.forward_auth": "http://shop_web/"}
     site = {"Name": "site", "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "site:1"}}}
     await shop.door.call("POST", "/services/create", site)
-    assert "service site: the route admits nobody" in await shop("down --dry-run")
+    assert "service site: the route rejects all requests" in await shop("down --dry-run")
 
 
 async def test_a_rollback_stops_before_it_needs_the_volumes_of_two_hosts(shop):

@@ -20,7 +20,7 @@ services:
       swarm.http.routes.other.forward_auth: none
 """
 LOGIN = "  login: {image: login:1, labels: {swarm.http.host: login.test}}\n"
-NO_LOGIN = "service shop_app: the route admits nobody: label swarm.http.forward_auth: there is no service login"
+NO_LOGIN = "service shop_app: the route rejects all requests: label swarm.http.forward_auth: there is no service login"
 WARNINGS = ("service shop_app also publishes its port 80", "service shop_app also serves a.test/ as b.test/", NO_LOGIN)
 
 
@@ -46,10 +46,10 @@ async def test_check_mode_has_the_warnings_of_the_real_run(write, stack):
 
 async def test_a_login_service_counts_from_the_plan_that_creates_it_to_the_one_that_removes_it(write, stack, command):
     write(GUARDED + LOGIN)
-    assert "admits nobody" not in (await command("--dry-run"))[1]
-    assert "admits nobody" not in str(await stack())
+    assert "rejects all requests" not in (await command("--dry-run"))[1]
+    assert "rejects all requests" not in str(await stack())
     write(GUARDED)
-    assert "admits nobody" not in (await command("--dry-run"))[1]
+    assert "rejects all requests" not in (await command("--dry-run"))[1]
     assert NO_LOGIN in (await command("--dry-run", "--prune"))[1]
 
 
@@ -78,7 +78,7 @@ async def test_a_plan_that_brings_the_login_service_does_not_miss_it(write, stac
     write(GUARDED)
     await stack()
     write(GUARDED + LOGIN)
-    assert "admits nobody" not in (await command("--dry-run"))[1]
+    assert "rejects all requests" not in (await command("--dry-run"))[1]
 
 
 async def test_a_plan_that_stops_a_login_service_names_its_sites(write, stack, command):
@@ -86,4 +86,6 @@ async def test_a_plan_that_stops_a_login_service_names_its_sites(write, stack, c
     write(running)
     await stack()
     write(running.replace("login:1,", "login:1, scale: 0,"))
-    assert "shop_app: the route admits nobody: service shop_login has 0 replicas" in (await command("--dry-run"))[1]
+    assert (
+        "shop_app: the route rejects all requests: service shop_login has 0 replicas" in (await command("--dry-run"))[1]
+    )

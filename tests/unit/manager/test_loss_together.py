@@ -96,7 +96,7 @@ def test_a_backup_does_not_count_if_the_password_does_not_open_it():
     far = replace(saved.offsite, error="restic snapshots failed: wrong password or no key found")
     for state in (replace(saved, password_refused=True), replace(saved, offsite=far)):
         found = lose([A, B, C], *copied, state)[1]["volume"]
-        assert found.startswith("bad") and "password does not open it" in found
+        assert found.startswith("bad") and "password does not open that backup" in found
 
 
 def test_a_volume_that_the_labels_leave_out_gets_that_remedy():

@@ -132,7 +132,7 @@ async def test_the_only_manager_returns_by_itself_and_a_worker_with_the_token(si
     await site.active("m1")
     await worker.settled()
     assert worker.local_state == "error"
-    assert f"ended on {NOW - 10 * DAY:%Y-%m-%d}" in worker.error and "run `swarm init`" in worker.error
+    assert f"expired on {NOW - 10 * DAY:%Y-%m-%d}" in worker.error and "run `swarm init`" in worker.error
     assert "The node keeps its id and its volumes" in caplog.text
 
     await worker.join(site.request(site.tokens.worker))
@@ -266,7 +266,7 @@ async def test_without_the_roots_key_a_forced_new_cluster_changes_nothing(site):
     await site.write(lambda tx: tx.update(replace(tx.cluster(), subnet_size=25)))  # stores that the first is committed
     await site.age("m1", "m2")
     survivor = await site.start("m1")
-    await until(lambda: "lacks the root's key" in survivor.error, PATIENCE)
+    await until(lambda: "lacks the root certificate's private key" in survivor.error, PATIENCE)
     with pytest.raises(Unavailable, match="nothing was changed"):
         await survivor.init(InitRequest(force_new_cluster=True))
     assert len(survivor.manager().raft.membership.voters) == 2
@@ -327,7 +327,7 @@ async def test_an_old_disk_and_the_token_do_not_take_the_place_of_a_running_node
     await until(lambda: site.node("w").status.state == "ready", PATIENCE)
     present, key = site.stored("w"), authority.new_key()
     cert = site.root.issue(authority.new_signing_request(key), present.identity, NOW - 100 * DAY, 90 * DAY)
-    with pytest.raises(RemoteError, match="is connected with a later certificate"):
+    with pytest.raises(RemoteError, match="is connected with a newer certificate"):
         await request_readmission([site.addresses["m1"]], site.tokens.worker, changed(present, cert=cert, key=key))
     await request_readmission([site.addresses["m1"]], site.tokens.worker, present)  # a session can outlast its end
 

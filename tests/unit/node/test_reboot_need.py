@@ -16,7 +16,7 @@ def write(root, path, text=""):
 def test_the_marker_counts_with_or_without_its_packages(tmp_path):
     assert reason(tmp_path) == ""
     write(tmp_path, "run/reboot-required")
-    assert reason(tmp_path) == "updates ask for it"
+    assert reason(tmp_path) == "installed updates require it"
     write(tmp_path, "run/reboot-required.pkgs", "libc6\ndbus\nlibc6\n")
     assert reason(tmp_path) == "updated: dbus and libc6"
 

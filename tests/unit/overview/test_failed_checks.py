@@ -94,7 +94,7 @@ async def test_tasks_of_a_host_that_is_back_are_not_said_to_start_elsewhere():
         world.task("t2", 2, "n2", desired_state=TaskState.SHUTDOWN),
         world.task("t3", 2, "n2", TaskState.PREPARING, cause=Cause.NODE_LOST),
     )
-    reason = "host2 counted as lost for a time, so its tasks start again"
+    reason = "host2 was temporarily marked as lost, so its tasks start again"
     assert problems_after(world, 0) == [("1 task does not run", reason)]
 
 

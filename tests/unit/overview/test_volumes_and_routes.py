@@ -195,7 +195,7 @@ async def test_a_route_says_why_it_does_not_work_and_a_new_one_is_no_problem(wor
         ("api.example.com/v1", "https://api.example.com/v1", "busy", ""),
         ("*.api.test/v1", "", "busy", ""),
     }
-    wrong = "api.example.com points to 203.0.113.7, which is no host of this cluster"
+    wrong = "api.example.com points to 203.0.113.7, which is not a host of this cluster"
     await world.put(kit.certificate("api.example.com", 80, misdirected=wrong))
     delta = world.look()
     assert problems(delta) == [("route", "api.example.com/v1", "bad")] and delta.summary.problems[0].reason == wrong

@@ -87,7 +87,7 @@ def test_a_fault_names_the_port_the_direction_and_the_services_that_run_only_the
     assert worded(meaning_of(fault).text, fault, "host1", "host2") == "UDP port 4790 is closed between host1 and host2"
     assert fault.detail == (
         "TCP passes, and the tunnel's packets are lost from host2 (192.168.7.2) to host1 (192.168.7.1), "
-        "but not the other way; host1 may reach no task of db"
+        "but not the other way; host1 may be unable to reach any task of db"
     )
 
 

@@ -257,7 +257,10 @@ async def test_a_rate_limit_is_obeyed_and_the_old_certificate_stays(cluster, ca)
     assert record.retry_at - cluster.now() > 2 * DAY - HOUR
     route = cluster.route(SHOP)
     assert (route.state, cluster.served(SHOP)) == ("ready", first)
-    assert "cannot be renewed: the CA limits the rate: too many certificates [2J; next attempt" in route.warnings[0]
+    assert (
+        "cannot be renewed: the CA's rate limit was reached: too many certificates [2J; next attempt"
+        in route.warnings[0]
+    )
 
     del ca.faults[ORDER]
     await cluster.resign()
@@ -289,8 +292,8 @@ async def test_a_name_with_wrong_dns_is_explained_and_never_reaches_the_ca(clust
     await cluster.service("shop", host=SHOP)
     for addresses, reason in (
         (None, "has no address in DNS"),
-        (["127.0.0.8"], "points to 127.0.0.8, which is no host of this cluster, and its port 80 does not answer"),
-        ([ROUTER, "127.0.0.7"], "points to 127.0.0.7, which is no host of this cluster, and another web server"),
+        (["127.0.0.8"], "points to 127.0.0.8, which is not a host of this cluster, and its port 80 does not answer"),
+        ([ROUTER, "127.0.0.7"], "points to 127.0.0.7, which is not a host of this cluster, and another web server"),
     ):
         if addresses:
             cluster.dns[SHOP] = addresses

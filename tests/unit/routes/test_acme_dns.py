@@ -146,7 +146,7 @@ async def test_wrong_options_are_explained_before_the_ca_validates_and_their_rep
 
 async def test_a_circle_of_aliases_is_explained(cluster, zones):
     await cluster.service("shop", host="*.circle.example.com")
-    assert "lead in a circle" in await outcome(cluster, "*.circle.example.com")
+    assert "form a loop" in await outcome(cluster, "*.circle.example.com")
 
 
 async def test_a_providers_error_does_not_show_the_token_and_its_silence_ends(cluster, zones, monkeypatch):

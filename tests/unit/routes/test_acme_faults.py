@@ -183,7 +183,7 @@ async def test_an_issued_certificate_that_is_missing_for_a_whole_attempt_is_not_
 ENDS = {
     "No order": (2, lambda ca: ca.refuse(STATE, 404, "malformed", "No order")),
     "did not finish": (5, lambda ca: ca.rewrite(STATE, lambda it: it | {"status": "processing"})),
-    "gave up the order": (1, lambda ca: ca.rewrite(STATE, lambda it: it | {"status": "deactivated"})),
+    "ended the order": (1, lambda ca: ca.rewrite(STATE, lambda it: it | {"status": "deactivated"})),
     "authorization is expired": (1, lambda ca: ca.rewrite(AUTHORIZATION, lambda it: it | {"status": "expired"})),
     "no HTTP-01": (1, lambda ca: ca.rewrite(AUTHORIZATION, lambda it: it | {"challenges": []})),
     "CAA forbids": (1, lambda ca: ca.refuse(FINALIZE, 403, "caa", "CAA forbids")),

@@ -107,7 +107,7 @@ async def test_a_zone_id_takes_only_the_names_of_its_zone(api, zone, is_inside):
     api.answers[CLOUDFLARE_RECORDS] = 200, {"success": True, "result": {"id": "r1"}}
     error = await api.step("create", "cloudflare", zone, f"_acme-challenge.{zone}", zone_id="z1")
     assert (CLOUDFLARE_RECORDS in api.asked) == is_inside
-    assert error == "" if is_inside else "zone_id means the zone example.com" in error
+    assert error == "" if is_inside else "zone_id selects only the zone example.com" in error
 
 
 @pytest.mark.parametrize(

@@ -58,7 +58,7 @@ async def test_below_level_6_the_table_is_that_of_release_0_7(cluster):
     await add_router(cluster, level=V0_7)
     labels = parse_labels(f"{GUARDED} routes.plain.path=/app/plain")
     warnings = (await cluster.declare("shop", labels))[1]["Warnings"]
-    assert "a.test/app/admin/x gives the tasks the whole path until all hosts are upgraded" in warnings[0]
+    assert "a.test/app/admin/x passes the whole path to the tasks until all hosts are upgraded" in warnings[0]
     routes = msgspec.to_builtins(route_table(cluster.store.view()).routes)
     assert [route.get("Rules") for route in routes] == [{"StripPath": True}, {"Allow": ("10.0.0.1/32",)}, None]
 

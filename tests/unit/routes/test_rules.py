@@ -69,8 +69,8 @@ def test_a_further_route_inherits_guards_and_headers_but_not_what_concerns_the_p
         ({"header.Content-Length": "1"}, "manage the header"),
         ({"header.A": "x" * 6000}, "limits are 32 and 6,000"),
         ({"hsts": "true", "header.Strict-Transport-Security": "x"}, "another label sets"),
-        ({"redirect": "https://A.test/new"}, "leads back"),
-        ({"redirect": "/"}, "leads back"),
+        ({"redirect": "https://A.test/new"}, "redirects back"),
+        ({"redirect": "/"}, "redirects back"),
         ({"redirect": "b.test"}, "is not a URL or a path"),
         ({"redirect_from": "a.test"}, "twice"),
         ({"host": "*.a.test", "redirect_from": "b.test"}, "must not be a wildcard"),
@@ -120,7 +120,7 @@ async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluste
     assert "already serves a.test/admin" in (await cluster.declare("blog", full({"path": "/admin"})))[1]["message"]
     await store_labels(cluster, "shop", full({"basic_auth": "removed"}))
     assert [(route.rules.guarded, route.users) for route in table_of(cluster).routes] == [(True, ())]
-    assert "admits nobody" in cluster.route("a.test").problems[0]
+    assert "rejects all requests" in cluster.route("a.test").problems[0]
 
 
 async def test_forward_auth_leads_only_to_a_routed_port_and_prefers_the_own_stack(cluster):

@@ -164,8 +164,12 @@ OURS, OTHER, NONE = PortAnswer
     ("answers", "misdirected", "doubt"),
     [
         ({"203.0.113.7": OURS}, "", ""),  # a load balancer
-        ({"203.0.113.7": NONE}, "203.0.113.7, which is no host of this cluster, and its port 80 does not answer", ""),
-        ({"192.0.2.3": NONE}, "192.0.2.3, which is host3, but that host is no router", ""),
+        (
+            {"203.0.113.7": NONE},
+            "203.0.113.7, which is not a host of this cluster, and its port 80 does not answer",
+            "",
+        ),
+        ({"192.0.2.3": NONE}, "192.0.2.3, which is host3, but that host is not a router", ""),
         (
             {"192.0.2.1": OTHER},
             "192.0.2.1, which is the router host1, but another web server answers on its port 80",

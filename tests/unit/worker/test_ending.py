@@ -127,6 +127,6 @@ async def test_a_host_is_short_with_little_memory_and_after_a_kill(tmp_path):
     assert await check(2048, 50) == await check(2048, 60) == ["less than 102.4 MiB of 2 GiB is available"]
     assert await check(2048, 200) == await check(65536, 1000) == []
     kills.note_shortage()
-    assert await check(2048, 2000) == ["a task was killed for it in the last 10 minutes"]
+    assert await check(2048, 2000) == ["a task was killed for lack of memory in the last 10 minutes"]
     now[0] = 600
     assert await check(2048, 2000) == []

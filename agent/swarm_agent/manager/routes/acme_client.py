@@ -185,7 +185,9 @@ class AcmeClient:
                 with suppress(errors.Error):  # Boulder hides authorizations that have expired
                     for url in state.authorizations or ():
                         self._authorization(url)
-                raise Refusal(f"the CA ended the order without a certificate: {state.error or _AcmeProblem()}", Lost.ORDER)
+                raise Refusal(
+                    f"the CA ended the order without a certificate: {state.error or _AcmeProblem()}", Lost.ORDER
+                )
             return OrderProgress()
 
     def _download(self, url: str) -> str:

@@ -14,12 +14,13 @@ HEAD = """\
 # Keys of a compose file
 
 This page lists every key of the Compose Specification, and what [`swarm deploy`](../how-to/deploy.md) does with it.
-`swarm_stack` does the same with `mode: compose`. `make reference` generates the page from the reader's table.
+`swarm_stack` does the same with `mode: compose`. `make reference` generates the page from the parser's table of keys.
 
-The keys below one that is not used share its fate. Keys that start with `x-` are yours.
+If a key is refused, ignored or not needed, the same applies to all keys nested in it. Extension keys, which start with
+`x-`, are free for your own use.
 
-The last column marks the keys that have no effect in a stack file, which is how `swarm_stack` reads files by default.
-There, each of them gives a warning.
+The last column marks the keys that have no effect in a stack file (the format of `docker stack deploy`). Each of these
+keys causes a warning there. By default, `swarm_stack` reads its files as stack files.
 """
 TITLES = {
     KeySupport.REFUSED: "Refused",

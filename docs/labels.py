@@ -33,21 +33,22 @@ Swarm's API has no fields for this project's features, so they use labels.
 
 | Label | Example | Result |
 | --- | --- | --- |
-| one of these, on another object | `swarm.job.cron` on containers, a volume or a node | refused, with its place |
-| a near miss in capitals, punctuation or up to two letters | `swarm.https.basic_auth` | refused, with the right name |
-| the name of a guard without its group | `swarm.basic_auth`, `swarm.allow` | refused, with the right name |
-| an unknown name in a reserved group | `swarm.publish.ip` | refused, with the group's names |
+| a label on the wrong object | `swarm.job.cron` on containers, a volume or a node | an error with the right object |
+| a misspelling in case, punctuation or up to two letters | `swarm.https.basic_auth` | an error with the correct name |
+| a route's guard without its group | `swarm.basic_auth`, `swarm.allow` | an error with the correct name |
+| an unknown name in a reserved group | `swarm.publish.ip` | an error that lists the group's labels |
 | any other name of the form `swarm.*` | `swarm.cronjob.enable` | a warning, because other tools use the prefix too |
 
-On a service, the reserved groups are `backup`, `http`, `job`, `publish`, `task` and `update`. On the cluster they are
-`http`, `limits` and `notify`, and on a node `http`.
+A label's *group* is the word after `swarm.`. On a service, the reserved groups are `backup`, `http`, `job`, `publish`,
+`task` and `update`. On the cluster they are `http`, `limits` and `notify`, and on a node `http`.
 
-A service that an older release stored with a wrong label keeps running. You can update it, scale it and roll it back;
-each update gives a warning. `swarm deploy` and `swarm_stack` refuse a file with a near miss until you correct it.
-A service's label on a file's volume gets a warning at its own line. If it is new, the mount's line gets a refusal too.
+`swarm deploy` and `swarm_stack` reject a compose file with a misspelled label until you correct it. A service label on
+a volume in a compose file causes a warning for the label's line. If the label is not deployed yet, it also causes an
+error for the mount's line.
 
-Docker's API has no warnings for volumes, nodes, secrets, configs and the cluster. So the `docker` CLI shows none for an
-unknown name on them; Ansible's modules and `swarm deploy` do. A plain container gets warnings, but is never refused.
+Docker's API cannot return warnings for volumes, nodes, secrets, configs and the cluster. So the `docker` CLI does not
+warn of an unknown label on these objects; Ansible's modules and `swarm deploy` do. A wrong label on a plain container
+causes a warning, but the container is never rejected.
 """
 SECTIONS = {
     SERVICE: (
@@ -56,11 +57,11 @@ SECTIONS = {
         "Only `swarm.task.socket` also works on containers."
     ),
     CLUSTER: (
-        "## The cluster\n\nEach guide names the command. "
+        "## The cluster\n\nThe guide of each label names the command that sets it. "
         "Ansible has [`swarm_cluster`](../ansible/modules.md#swarm_cluster)."
     ),
-    NODE: "## Nodes\n\nThe playbooks set those of the routers.",
-    INTERNAL: "## Labels that the programs set\n\nDo not change them.",
+    NODE: "## Nodes\n\nThe playbooks set the labels of the routers.",
+    INTERNAL: "## Internal labels\n\nThe agent, `swarm` and the playbooks set these labels. Do not change them.",
 }
 
 
@@ -73,7 +74,7 @@ class Row(NamedTuple):
 
 OTHERS = {
     SERVICE: [
-        Row("swarm.http.routes.NAME.LABEL", "a label of a further route", "reference/routes"),
+        Row("swarm.http.routes.NAME.LABEL", "a label of an additional route", "reference/routes"),
         Row(
             "swarm.http.send_proxy",
             "`true`: your own proxy gets the PROXY protocol on port 443",
@@ -83,12 +84,12 @@ OTHERS = {
     ],
     CLUSTER: [
         Row("swarm.encryption", "`on`: all traffic between hosts is encrypted", "reference/encryption", "off"),
-        Row("swarm.images", "`off`: hosts give each other no images", "reference/images", "on"),
-        Row("swarm.rebalance", "`auto`: tasks move for balance without a command", "reference/services", "off"),
-        Row("swarm.volumes", "the default for the label of services", "reference/volumes"),
-        Row("swarm.volumes.keep_old", "how long the source of a move keeps its copy", "reference/volumes", "7 days"),
+        Row("swarm.images", "`off`: hosts do not copy images to each other", "reference/images", "on"),
+        Row("swarm.rebalance", "`auto`: tasks are rebalanced automatically", "reference/services", "off"),
+        Row("swarm.volumes", "the default for the service label of the same name", "reference/volumes"),
+        Row("swarm.volumes.keep_old", "retention of the old copy after a volume move", "reference/volumes", "7 days"),
         *(
-            Row(limit.label, f"the largest number of {limit.what}", "reference/limits", limit.show(limit.most))
+            Row(limit.label, f"the maximum number of {limit.what}", "reference/limits", limit.show(limit.most))
             for group in ALL.values()
             for limit in group
             if limit.label
@@ -96,10 +97,13 @@ OTHERS = {
     ],
     NODE: [
         Row(
-            "swarm.build.memory", "the memory of all builds: a size, or `unlimited`", "reference/builds", "what is free"
+            "swarm.build.memory",
+            "the memory limit for all builds: a size, or `unlimited`",
+            "reference/builds",
+            "the free memory",
         ),
         Row("swarm.http.router", "makes the node a router", "reference/routes"),
-        Row("swarm.cluster.leaving", "makes the router's health address fail", "reference/routes"),
+        Row("swarm.cluster.leaving", "makes the router's health endpoint fail", "reference/routes"),
         Row("swarm.volumes", "`abandon` lets you remove the node although it owns volumes", "reference/volumes"),
     ],
     INTERNAL: [
@@ -107,7 +111,7 @@ OTHERS = {
         Row("swarm.agent.version", "on a node's engine: the agent's version", "reference/compatibility"),
         Row("swarm.cluster.content", "on a secret or config: a hash of its content", "ansible/modules"),
         Row("swarm.cluster.reboot", "on a node: a reboot has begun", "reference/reboots"),
-        Row("swarm.cluster.registry_login", "on a service: a hash of its credentials", "reference/images"),
+        Row("swarm.cluster.registry_login", "on a service: a hash of its registry credentials", "reference/images"),
         Row(
             "swarm.cluster.restore",
             "on the cluster: `swarm restore` has not finished, or was a trial",
@@ -116,23 +120,25 @@ OTHERS = {
         Row("swarm.cluster.upgrade", "on a node: the upgrade has drained it", "reference/upgrades"),
         Row(
             "swarm.content.image swarm.content.task",
-            "on a content folder's holder and copies",
+            "on the holder container and the tasks' copies of a project folder",
             "reference/project-folders",
         ),
-        Row("swarm.deploy.data", "on a job: the data that its last run has seen", "reference/deploy"),
-        Row("swarm.deploy.holder", "on a stack's lock: who deploys", "reference/deploy"),
-        Row("swarm.proof.folder", "on the container of a proof: its scratch folder", "reference/proofs"),
+        Row("swarm.deploy.data", "on a job: the generations of the volumes' data at its last run", "reference/deploy"),
+        Row("swarm.deploy.holder", "on a stack's deployment lock: who holds the lock", "reference/deploy"),
+        Row(
+            "swarm.proof.folder", "on the container of a proof (restore test): its temporary folder", "reference/proofs"
+        ),
         Row("swarm.run.of swarm.run.stack swarm.run.detached", "on the job of `swarm run`", "reference/daily-work"),
         Row(
             "swarm.volumes.files swarm.volumes.files.order",
-            "on a mount: a merged folder's files",
+            "on a mount: the project files that are merged into the volume",
             "reference/project-folders",
         ),
         Row("swarm.volumes.folder", "on a mount that replaces an anonymous volume", "reference/deploy-data"),
-        Row("swarm.volumes.holder", "on the container that keeps idle volumes from a prune", "reference/volumes"),
+        Row("swarm.volumes.holder", "on the container that protects unused volumes from a prune", "reference/volumes"),
         Row(
             "swarm.volumes.path swarm.volumes.owner",
-            "on a mount: a folder's path and first owner",
+            "on a mount: a project folder's path and initial owner",
             "reference/project-folders",
         ),
     ],

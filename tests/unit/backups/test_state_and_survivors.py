@@ -56,7 +56,7 @@ async def test_a_bad_plan_is_refused(current, labels, error):
 async def test_only_managers_get_the_password_and_a_failure_is_a_problem(current):
     await current.plan_state(repository="/mnt/shared", schedule="@hourly")
     assert "in use by the state backups" in await current.call("DELETE", "/secrets/key", status=400)
-    assert "name no node" in await current.call("POST", f"{V1}/volumes/{STATE}/backups/refresh", {"Node": "host1"}, 400)
+    assert "all secrets" in await current.call("POST", f"{V1}/volumes/{STATE}/backups/refresh", {"Node": "host1"}, 400)
     assert "not found" in await current.restore(STATE, 404, To="stolen", Node="host1")
     await current.wait(HOUR)
     await current.finish("host2", error="the disk is full")

@@ -215,5 +215,5 @@ async def test_the_consent_to_start_empty_does_not_cover_data_that_came_since(
             asyncio.run_coroutine_threadsafe(upgraded.store.update(lambda tx: tx.update(restored)), loop).result()
 
     intercept_posts(monkeypatch, restore_meanwhile)
-    assert "has changed since the consent" in await recover_by(front_end, empty=True)
+    assert "has changed since" in await recover_by(front_end, empty=True)
     assert (volume(upgraded).generation, volume(upgraded).origin) == (2, DataOrigin.RESTORE)

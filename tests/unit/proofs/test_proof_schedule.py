@@ -75,7 +75,7 @@ async def test_a_failure_is_a_problem_until_a_proof_succeeds(bench):
     await in_cluster(bench)
     await bench.verify()
     await report(bench, "failed", reason="no\x1b good")
-    assert "failed its proof: no  good" in bench.proofs().problem
+    assert "failed its proof (restore test): no  good" in bench.proofs().problem
     await bench.wait(HOUR)
     await report(bench, "postponed", reason="no room")
     assert bench.proofs().state == "failed"
@@ -120,7 +120,7 @@ async def test_only_a_manager_proves_the_state(bench):
     await bench.backed_up("db")
     snapshot = replace(bench.state().last, series="cluster", dump=True)
     await bench.change(BackupState, "_state", snapshots=[snapshot], last=snapshot)
-    assert "host2: it is no manager" in await bench.verify("_state", Node="host2", status=409)
+    assert "host2: it is not a manager" in await bench.verify("_state", Node="host2", status=409)
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     await bench.store.update(lambda tx: tx.create(HostVolumes(id="host3")))
     assert (await bench.verify("_state"))["Hostname"] == "host3"
@@ -167,7 +167,7 @@ async def test_a_restore_on_its_host_ends_a_proof_and_holds_up_the_next(bench):
 async def test_the_recovery_of_a_lost_volume_goes_first(bench):
     await in_cluster(bench)
     await bench.power("host1", "down")
-    assert "its recovery goes first" in await bench.verify(status=409)
+    assert "its recovery has priority" in await bench.verify(status=409)
 
 
 async def test_frequent_backups_of_another_volume_do_not_starve_a_proof(bench):

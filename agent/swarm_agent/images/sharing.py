@@ -101,7 +101,15 @@ class ImageSharing:
 
     async def present(self, reference: str) -> str:
         """The image's name on this host, to create a container from; "" when it is not here. Raises EngineError."""
-        if (info := await find(self.engine, reference)) is not None and self._is_usable(info, reference):
+        return await self.choose_name(reference, await self.inspect(reference))
+
+    async def inspect(self, reference: str) -> ImageInfo | None:
+        """Return the engine's image of this reference. Raises EngineError."""
+        return await find(self.engine, reference)
+
+    async def choose_name(self, reference: str, info: ImageInfo | None) -> str:
+        """Return the same as `present`, from the result of `inspect`. Raises EngineError."""
+        if info is not None and self._is_usable(info, reference):
             return name_for(info, reference)
         if (info := await self.arrivals.find(reference)) is not None and self._is_usable(info, reference):
             return name_for(info, f"{reference.partition('@')[0]}@{info.id}")
@@ -124,9 +132,9 @@ class ImageSharing:
             self.arrived.set()
 
     @asynccontextmanager
-    async def pulling(self, reference: str) -> AsyncIterator[None]:
-        """Note what the block pulls. Raises EngineError."""
-        before = await find(self.engine, reference)
+    async def pulling(self, reference: str, inspected: ImageInfo | None = None) -> AsyncIterator[None]:
+        """Note what the block pulls. `inspected`: the image, if the caller has just found it. Raises EngineError."""
+        before = inspected or await self.inspect(reference)
         yield
         await self.pulled(reference, before.id if before else "")
 

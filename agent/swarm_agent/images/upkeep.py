@@ -95,8 +95,10 @@ class ImageUpkeep:
             await self._engine.close()
 
     def order(self, orders: ImageOrders) -> None:
-        self._orders = orders
-        self._look_now.set()
+        before, self._orders = self._orders, orders
+        changes_only_spares = before is not None and before.needed == orders.needed and before.keep != orders.keep
+        if not changes_only_spares:  # with the containerd store, a list costs the engine an inspection of each image
+            self._look_now.set()
         self._copy_now.set()
 
     async def check_disks(self, data_root: Path) -> list[DiskShortage]:

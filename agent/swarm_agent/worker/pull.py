@@ -18,7 +18,7 @@ from collections.abc import Callable
 from swarm_agent.background import end
 from swarm_agent.engine import EngineError, EngineRefusal
 from swarm_agent.images.origins import Failure, failure_of
-from swarm_agent.images.references import image_reference, is_digest, registry_host
+from swarm_agent.images.references import ImageInfo, image_reference, is_digest, registry_host
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.image.images import ImageOffer
 
@@ -105,13 +105,14 @@ class Puller:
             for listener in listeners:
                 listener(text)
 
-        name = await self._images.present(reference)
+        inspected = await self._images.inspect(reference)
+        name = await self._images.choose_name(reference, inspected)
         if name and is_digest(reference):
             return name
         offer = await self._images.offer(reference) if is_digest(reference) else ImageOffer()
         if offer.exact:
             return await self._transfer_or_pull(reference, auth, offer, report)
-        failure = await self._pull(reference, auth, STALL_PRESENT if name or offer.ticket else STALL_ABSENT)
+        failure = await self._pull(reference, auth, STALL_PRESENT if name or offer.ticket else STALL_ABSENT, inspected)
         if not failure:
             return reference
         if name:
@@ -134,13 +135,13 @@ class Puller:
                 raise _no_such_image(reference, str(error), failure) from error
             return reference
 
-    async def _pull(self, reference: str, auth: str, stall: float) -> str:
+    async def _pull(self, reference: str, auth: str, stall: float, inspected: ImageInfo | None = None) -> str:
         """Pull from the registry. Returns the reason for a failure, or "" on success. Raises `EngineGone`."""
         host = registry_host(reference)
         if self._clock() < self._unreachable.get(host, 0.0):
             return f"registry {host} did not answer a moment ago"
         try:
-            async with self._images.pulling(reference), self._watch.watching(host, stall) as progress:
+            async with self._images.pulling(reference, inspected), self._watch.watching(host, stall) as progress:
                 await self._engine.pull(reference, auth, progress)
         except (EngineRefusal, Stalled) as error:
             log.warning("pull of %s failed: %s", reference, error)

@@ -43,7 +43,7 @@ async def count_calls(store, name):
         if event == "call" and is_ours and frame.f_code.co_name not in INLINED:
             calls[frame.f_code.co_qualname] += 1
 
-    await asyncio.sleep(SETTLE)  # the image loop still pauses
+    await asyncio.sleep(0.317)  # lets resting loops end their pause
     entries = len(store.proposer.entries)
     sys.setprofile(count)
     try:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from swarm_agent.engine import EngineHttp, EngineRefusal
-from swarm_agent.images.references import find, name_for
+from swarm_agent.images.references import ImageInfo, find, name_for
 from swarm_agent.model.image.images import ImageOffer
 from swarm_agent.model.objects import Task
 from swarm_agent.worker.engine_calls import Container
@@ -21,10 +21,15 @@ class EngineImages:
         self._engine = engine
 
     async def present(self, reference: str) -> str:
-        info = await find(self._engine, reference)
+        return await self.choose_name(reference, await self.inspect(reference))
+
+    async def inspect(self, reference: str) -> ImageInfo | None:
+        return await find(self._engine, reference)
+
+    async def choose_name(self, reference: str, info: ImageInfo | None) -> str:
         return name_for(info, reference) if info is not None else ""
 
-    def pulling(self, reference: str) -> contextlib.nullcontext[None]:
+    def pulling(self, reference: str, inspected: ImageInfo | None) -> contextlib.nullcontext[None]:
         return contextlib.nullcontext()
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:

@@ -45,10 +45,13 @@ class Images:
         self.on_offer = offer or ImageOffer(reason="no host has it")
         self.got: list[str] = []
 
-    async def present(self, reference: str) -> str:
+    async def inspect(self, reference: str) -> None:
+        return None
+
+    async def choose_name(self, reference: str, info: None) -> str:
         return self.name
 
-    def pulling(self, reference: str) -> contextlib.nullcontext[None]:
+    def pulling(self, reference: str, inspected: None) -> contextlib.nullcontext[None]:
         return contextlib.nullcontext()
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:

@@ -16,7 +16,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, Reader
 
-from .locations import is_sharing, needed, needs_of
+from .locations import is_sharing, needed, needs_of, record_of
 from .planning import ImagePlanner
 
 PAUSE = 0.2  # seconds between passes, so that no host floods the raft log
@@ -50,6 +50,11 @@ class ImageLoop(SingleLoop):
         reports.listen(ImageReport, lambda _: self.wake())
 
     def concerns(self, change: Change) -> bool:
+        if change.kind is Service and change.old is None:
+            view = self._store.view()
+            return any(record_of(view, image) is None for image in needs_of(change.new) if image)
+        if change.kind is ImageRecord:  # a new service may have found the record while a pass was deleting it
+            return change.new is None
         if change.kind in (Service, Deployment):
             return needs_of(change.old) != needs_of(change.new)
         return super().concerns(change)

@@ -314,7 +314,7 @@ def test_a_pause_ends_when_the_agent_dies_or_its_time_is_up(lab, first):
 
     first.docker("service update -d --label-add swarm.backup.max_pause=1ms bkpause")
     for _ in range(3):  # the time runs out while the engine still works on the pause
-        assert "needs a pause of more than" in refused(first, "backup bkpause")
+        assert "raise swarm.backup.max_pause" in refused(first, "backup bkpause")
         assert not is_paused()
     first.docker("service rm bkpause")
 
@@ -378,7 +378,7 @@ def test_backups_in_a_folder_outlast_a_crash_and_a_move_and_do_not_block_a_recov
     assert not host2.exec(f"ls {repository}/locks").out
 
     first.docker("service update --quiet --constraint-rm node.labels.data==yes bkhere")
-    assert "no move takes them along" in ctl(first, "move bkhere host3").out
+    assert "a move does not transfer them" in ctl(first, "move bkhere host3").out
     assert ctl(first, "backups bkhere").out.count("only on host2") == 2
     assert "on the disk of host2, which host3 cannot read" in refused(first, "restore bkhere --yes")
     ctl(first, "backup bkhere")

@@ -91,7 +91,7 @@ async def test_an_empty_value_and_one_from_a_second_file_need_a_flag(shop):
     (shop.folder / "b.env").write_text("A=2")
     await shop("env import a.env")
     assert "A would become empty" in await shop("env set A=", code=1)
-    assert "another file has given A" in await shop("env import b.env", code=1) and stored(shop)["A"] == "1"
+    assert "A was imported from another file" in await shop("env import b.env", code=1) and stored(shop)["A"] == "1"
     await shop("env import b.env --force")
     await shop("env set B= --allow-empty")
     assert stored(shop) == {"A": "2", "B": ""}
@@ -123,7 +123,7 @@ async def test_a_stack_can_reach_its_limits_in_one_request_but_not_pass_them(sho
 
 async def test_a_value_for_one_file_does_not_replace_that_of_another_unasked(shop):
     await shop("-p shop env set LOG=debug --for a.env")
-    assert "another file has given LOG another value" in await shop("-p shop env set LOG=warn --for b.env", code=1)
+    assert "LOG was imported from another file" in await shop("-p shop env set LOG=warn --for b.env", code=1)
     for line in ("LOG=info --for a.env", "LOG=warn --for b.env --force", "LOG=error"):
         assert "~ LOG" in await shop(f"-p shop env set {line}")
 

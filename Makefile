@@ -195,7 +195,8 @@ reference: $(VENV)/.made ## regenerate the references of commands, modules, vari
 	$(BIN)/python docs/commands.py
 
 docs: $(VENV)/.made ## the manual as a site with search, in build/site; a broken link or anchor is an error
-	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
+	$(BIN)/python docs/site_sources.py
+	$(BIN)/zensical build --clean -f build/mkdocs.yml
 
 recording: $(VENV)/.made ## follow the manual's first page on a lab host, and record an update in docs/images/deploy.svg
 	LAB_NAME=recording $(PYTEST) tests/lab/test_start.py -k one_server; code=$$?; LAB_NAME=recording tests/lab/lab down; exit $$code

@@ -272,17 +272,16 @@ async def test_the_module_adds_a_layer_to_a_folders_image(upgraded, deploy, proj
     assert list(json.loads(file_in(manager, image, "/listings/1.json", tmp_path))["Files"]) == ["line"]
 
 
-async def test_the_second_plan_does_not_wait_for_the_note_of_a_build(deploy, door, monkeypatch):
-    plans, services_at_note = [], []
+async def test_the_rollout_does_not_wait_for_the_note_of_a_build(deploy, door, monkeypatch):
+    noted = []
 
-    async def note(_note):
-        await until(lambda: len(plans) == 2)
-        services_at_note.append(door.store.view().all(Service))
+    async def note_late(note):
+        await until(lambda: door.store.view().all(Service))
+        noted.append(note.stack)
 
-    monkeypatch.setattr(deploy_verb._Terminal, "planned", lambda _terminal, plan: plans.append(plan))
-    monkeypatch.setattr(door.node.image_upkeep, "note", note)
+    monkeypatch.setattr(door.node.image_upkeep, "note", note_late)
     await deploy()
-    assert services_at_note == [[]]
+    assert noted == ["shop"]
 
 
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):

@@ -233,7 +233,10 @@ class Deployment:
     @contextlib.contextmanager
     def _handling_failure(self, lock: Lock) -> Iterator[None]:
         try:
-            yield
+            try:
+                yield
+            finally:
+                self._images.await_note()
         except ClientError:
             with contextlib.suppress(ClientError):  # the first error matters
                 self.outcome.warnings += guards.still_missing(self.outcome.plan, self._own_services())

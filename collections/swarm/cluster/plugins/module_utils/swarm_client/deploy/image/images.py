@@ -230,7 +230,7 @@ class BuiltImages:
         self.await_note()
 
     def await_note(self) -> None:
-        """Wait until the agent has the last note. It lists all images for that, which the next plan need not await."""
+        """Wait until the agent has the last note. It lists all images for that, which the rollout need not await."""
         if self._noting is not None:
             self._noting.join()
 

@@ -40,10 +40,7 @@ class Takeover:
                 if self.is_due():
                     self._await_host_states()
                     prepare()
-                try:
-                    result = step()
-                finally:
-                    self._images.await_note()  # it may be the request that notices a failover
+                result = step()
             except ClientError:
                 if not self.is_due():
                     raise

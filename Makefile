@@ -239,8 +239,8 @@ bench-outage: hosts ## growth over 100 deployments, and the gap that each fault 
 	$(if $(filter-out deployments,$(PART)),,$(BIN)/python -m tests.bench.deployments)
 	$(if $(filter deployments,$(PART)),tests/lab/lab down,$(BIN)/python -m tests.bench.outage --rounds $(ROUNDS) $(if $(PART),--part $(PART)))
 
-bench-deploy: $(VENV)/.made ## `swarm deploy` beside Compose and `docker stack deploy`, and the first `swarm init` (ROUNDS=3; PART=deploy or init)
-	$(if $(filter init,$(PART)),,$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS))
+bench-deploy: $(VENV)/.made ## `swarm deploy` beside Compose and `docker stack deploy`, and the first `swarm init` (ROUNDS=3; PART=deploy, edit or init; EDITS="small large")
+	$(if $(filter init,$(PART)),,$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS) $(if $(filter edit,$(PART)),--part edit) $(if $(EDITS),--cases $(EDITS)))
 	$(if $(filter-out init,$(PART)),,$(BIN)/python -m tests.bench.first_init)
 
 bench-remote: $(VENV)/.made ## `swarm ps` and `swarm deploy` beside the docker CLI over ssh, also on a slow link (ROUNDS=3)

@@ -8,7 +8,7 @@ import subprocess
 
 from swarm_client.api.cli_version import pin_api_version
 from swarm_client.api.errors import ClientError
-from swarm_client.project.builder import without_endpoint
+from swarm_client.project.builder import strip_endpoint_variables
 from swarm_client.transport.manager import Manager
 
 from .arguments import Commands, add_verb
@@ -43,9 +43,9 @@ def docker(session: Session, words: list[str]) -> int:
 
 def run_docker(manager: Manager, words: list[str]) -> int:
     """Return the CLI's exit code. It has the terminal, so it decides what Ctrl-C means. Raises ClientError."""
-    environment = without_endpoint() | pin_api_version(manager.client)
+    environment = strip_endpoint_variables() | pin_api_version(manager.client)
     try:
-        process = subprocess.Popen(["docker", *manager.docker_options(), *words], env=environment)
+        process = subprocess.Popen(["docker", *manager.list_docker_options(), *words], env=environment)
     except FileNotFoundError:
         raise ClientError("this command needs the docker CLI on this machine", remedy="install it") from None
     while True:

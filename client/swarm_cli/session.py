@@ -11,7 +11,7 @@ from typing import Any
 
 from swarm_client.api import caller
 from swarm_client.api.client import Client
-from swarm_client.transport.manager import Manager, connect
+from swarm_client.transport.manager import Manager, connect_manager
 from swarm_client.transport.target import find_target
 
 from .output import Output
@@ -31,7 +31,7 @@ class Session(ExitStack):
         """Raises ClientError."""
         target = find_target(self.options.host, self.options.context, self.options.cluster)
         on_failover = (lambda text: self.output.warn([text])) if self.fails_over else None
-        manager = self.enter_context(connect(target, self.any_host, on_failover))
+        manager = self.enter_context(connect_manager(target, self.any_host, on_failover))
         self.output.warn(manager.skipped)
         if manager.uses_key:
             self.output.warn(caller.list_warnings(manager.client))

@@ -8,10 +8,10 @@ import sys
 from swarm_client.api.client import join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import ComposeError
-from swarm_client.deploy.data.project_folders import volume_of
+from swarm_client.deploy.data.project_folders import name_folder_volume
 from swarm_client.resources.ends import EXPLAIN
 from swarm_client.resources.patch import read
-from swarm_client.resources.volumes import managed_volumes
+from swarm_client.resources.volumes import list_managed_volumes
 
 from .arguments import PROJECT, add_shared
 from .project.files import find_stack
@@ -82,10 +82,10 @@ def _is_host(session: Session, term: str) -> bool:
 def _volume(session: Session, verb: str, name: str) -> str:
     if not (stack := _stack(session)):
         return name
-    known = {volume["Name"] for volume in managed_volumes(session.client)}
+    known = {volume["Name"] for volume in list_managed_volumes(session.client)}
     if name in known:
         return name
-    of_folder = volume_of(stack, name.removeprefix("./").rstrip("/"))
+    of_folder = name_folder_volume(stack, name.removeprefix("./").rstrip("/"))
     meanings = {f"{stack}_{name}", of_folder} & known
     # An import creates a missing volume. Without a question, it must not replace another one's data instead.
     if verb == "volume import" and (not meanings or session.options.yes or not sys.stdin.isatty()):

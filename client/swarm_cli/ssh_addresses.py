@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 
 from swarm_client.api.errors import ClientError
-from swarm_client.transport.manager import Manager, connect
-from swarm_client.transport.silence import Silence, address_of
+from swarm_client.transport.manager import Manager, connect_manager
+from swarm_client.transport.silence import Silence, resolve_ssh_address
 from swarm_client.transport.target import Target
 
 
@@ -17,9 +17,13 @@ def by_node(manager: Manager) -> dict[str, tuple[str, int]]:
     endpoints = [it for it in manager.target.endpoints if it.url.startswith("ssh://")]
     with contextlib.closing(Silence([it for it in endpoints if it != manager.endpoint])) as silence:
         for endpoint in endpoints:
-            if silence.of(endpoint) or (address := address_of(endpoint)) is None:
+            if silence.find_reason(endpoint) or (address := resolve_ssh_address(endpoint)) is None:
                 continue
-            login = contextlib.nullcontext(manager) if endpoint == manager.endpoint else connect(Target((endpoint,)))
+            login = (
+                contextlib.nullcontext(manager)
+                if endpoint == manager.endpoint
+                else connect_manager(Target((endpoint,)))
+            )
             with contextlib.suppress(ClientError), login as reached:
                 found[reached.client.get("/info")["Swarm"]["NodeID"]] = address
     return found

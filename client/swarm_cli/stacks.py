@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
-from swarm_client.deploy.scaling import replicas_of
+from swarm_client.deploy.scaling import read_replicas
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.stack import NAMESPACE
 
@@ -46,7 +46,7 @@ def _row(name: str, services: list[Json]) -> Json:
         "Services": len(services),
         "Running": sum(service["Running"] for service in lasting),
         "Desired": sum(read(service, "ServiceStatus.DesiredTasks") or 0 for service in lasting),
-        "Stopped": sorted(spec["Name"].removeprefix(f"{name}_") for spec in specs if replicas_of(spec) == 0),
+        "Stopped": sorted(spec["Name"].removeprefix(f"{name}_") for spec in specs if read_replicas(spec) == 0),
     }
 
 

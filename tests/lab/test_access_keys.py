@@ -73,7 +73,7 @@ def test_a_key_gets_no_shell_no_forwarding_and_no_other_group(lab, admin, ci):
 def test_many_connections_share_few_logins_without_pam(lab, admin, ci):
     host = admin.manager
     with sshd_with(host, "UsePAM no\nMaxSessions 10\n"), contextlib.ExitStack() as stack:
-        tunnel = stack.enter_context(KeyTunnel(f"ssh://swarm-access@{host.address}", options_of(lab, admin)).opened(60))
+        tunnel = stack.enter_context(KeyTunnel(f"ssh://swarm-access@{host.address}", options_of(lab, admin)).open(60))
         connections = [stack.enter_context(contextlib.closing(UnixConnection(tunnel.path, 60))) for _ in range(20)]
         for connection in connections:
             connection.request("GET", "/_ping")

@@ -75,7 +75,7 @@ def test_folders(pair):
     (pair.folder / "site" / "empty").mkdir(0o700)
     (pair.folder / "site" / "link").symlink_to("old")
     tree = "find /www | sort | while read -r f; do stat -c '%N %F %a' \"$f\"; done"
-    assert "what web writes there goes with the task" in pair.up(V="1")
+    assert "what web writes there is deleted with the task" in pair.up(V="1")
     assert "directory 700" in pair.same("web", tree)
     assert pair.same("app", "echo cat > /data/uploads/new; stat -c '%a %u' /data /etc/app/*; ls /usr") == "755 0\n640 0"
     assert pair.same("thumbnails", "cat /in/*") == pair.same("whole", "cat /app/data/uploads/new") == "cat"

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from tests.support.clusterkit import cluster, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
@@ -178,7 +178,9 @@ def test_stacks_are_compatible_with_docker_stack_deploy(call: Call, first: Host,
     (tmp_path / "password").write_text("s3cret")
     (tmp_path / "settings.ini").write_text("colour=blue\n")
     (tmp_path / "shop.yml").write_text('version: "3.8"\n' + COMPOSE)
-    found = translate(load(Request([str(tmp_path / "shop.yml")], str(tmp_path), "shop", stack_file=True), Findings()))
+    found = translate_project(
+        load_project(Request([str(tmp_path / "shop.yml")], str(tmp_path), "shop", stack_file=True), Findings())
+    )
     given = {"name": "shop", "definition": {"x": 1}, "desired": found.desired, "contents": found.contents}
 
     first.docker("stack", "deploy", "--detach=true", "-c", str(tmp_path / "shop.yml"), "shop")

@@ -110,7 +110,7 @@ def test_agents_that_cannot_start_name_the_cause(lab: Lab, other_python: str) ->
         status = host.exec("systemctl status --full swarm-agent", check=False).out
         assert "Active: failed" in status and CAUSE in status
     ssh = ["-i", str(lab.home.key), f"-oUserKnownHostsFile={lab.home.known_hosts}"]
-    with pytest.raises(ClientError, match=CAUSE), Tunnel(f"ssh://root@{first.address}", SOCKET, ssh).opened(60):
+    with pytest.raises(ClientError, match=CAUSE), Tunnel(f"ssh://root@{first.address}", SOCKET, ssh).open(60):
         pass
 
 

@@ -13,7 +13,7 @@ from swarm_agent.backups.sync_protocol import GREETING
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.manager.backups import survivors
-from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.manager.backups.orders import build_orders
 from swarm_agent.model import times
 from swarm_agent.model.objects import AgentDescription, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
@@ -107,7 +107,10 @@ class BackupCluster:
             await self.bench.wait(SECOND // 50)
             view = self.bench.store.view()
             for host in self.hosts.values():
-                if host.backups and (orders := orders_for(view, view.get(Node, host.name))) not in (None, host.orders):
+                if host.backups and (orders := build_orders(view, view.get(Node, host.name))) not in (
+                    None,
+                    host.orders,
+                ):
                     host.orders = orders
                     host.backups.order(orders)
             if fact():
@@ -159,4 +162,4 @@ class BackupCluster:
         return owner, peer, third
 
     def survivor(self, lost):
-        return survivors.volume_backup(self.bench.store.view(), "db", lost.name)
+        return survivors.find_volume_backup(self.bench.store.view(), "db", lost.name)

@@ -9,10 +9,10 @@ import os
 import posixpath
 import subprocess
 
-from swarm_client.compose.finding import completed
+from swarm_client.compose.finding import complete_request
 from swarm_client.compose.nodes import ComposeError, Findings
 from swarm_client.compose.objects import Objects
-from swarm_client.compose.project import Request, load, with_context
+from swarm_client.compose.project import Request, add_default_context, load_project
 from swarm_client.rules.values import duration, size
 
 PAIRS = ("environment", "labels", "args", "sysctls", "options", "driver_opts", "annotations")
@@ -58,12 +58,14 @@ def ours(folder, variables):
     """Return the project as our reader sees it, or its error."""
     findings = Findings()
     try:
-        project = load(completed(Request([], "", variables=variables), str(folder), [], findings), findings)
+        project = load_project(
+            complete_request(Request([], "", variables=variables), str(folder), [], findings), findings
+        )
     except ComposeError as error:
         return str(error)
-    found = {**project.document.plain(), "name": project.name}
+    found = {**project.document.to_plain(), "name": project.name}
     for name, node in project.document["services"].items():
-        service = found["services"][name] = with_context(node, project.request.folder).plain()
+        service = found["services"][name] = add_default_context(node, project.request.folder).to_plain()
         if not service.get("networks") and not service.get("network_mode"):
             service["networks"] = {"default": None}
         hosts = service.get("extra_hosts") or {}
@@ -73,7 +75,7 @@ def ours(folder, variables):
         for key in [*entries, *dict(project.document[kind].items())]:
             node = project.document[kind][key]
             name = Objects(project).name(key, node)
-            entries[key] = {**(node.plain() or {}), "name": name, "external": bool(node["external"])}
+            entries[key] = {**(node.to_plain() or {}), "name": name, "external": bool(node["external"])}
     return found
 
 

@@ -12,12 +12,14 @@ from swarm_agent.store.view import Reader
 
 def predict_expiry(view: Reader, volume: Volume, now: str) -> dict[str, list[Snapshot]]:
     """Return the backups that would expire, for this volume and those that are saved with it. Raises ClusterError."""
-    use = cluster_state.uses(view).get(volume.name)
+    use = cluster_state.list_coverages(view).get(volume.name)
     names = use.together if use is not None else [volume.name]
     job, repositories = Job(id="next", cause=BackupCause.MANUAL, expire_now=True), []
     for name in names:
-        state = jobs.state_of(view, cluster_state.find_subject(view, name))
-        new = Snapshot(time=now, series=state.series, job=job.id, number=jobs.next_number(state), cause=job.cause)
+        state = jobs.require_state(view, cluster_state.find_subject(view, name))
+        new = Snapshot(
+            time=now, series=state.series, job=job.id, number=jobs.compute_next_number(state), cause=job.cause
+        )
         part = Part(
             volume_id=state.id,
             name=name,
@@ -25,7 +27,7 @@ def predict_expiry(view: Reader, volume: Volume, now: str) -> dict[str, list[Sna
             job=job,
             plan=state.plan,
             access=Access("", b""),
-            spared=spared.of_volume(view, state, name),
+            spared=spared.list_protected_jobs(view, state, name),
         )
         repositories.append((part, [new, *state.snapshots]))
     return dict(zip(names, retention.choose_expired(repositories), strict=True))

@@ -21,7 +21,7 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.proofs.reads import Send
 from swarm_client.rules.backup_frames import FrameKind
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 V1 = "/swarm-agent/v1"
 MAX_FRAME = 16 << 20  # bytes
@@ -112,7 +112,7 @@ async def _count_pieces(pieces: asyncio.Queue[bytes | None], send: Send) -> Asyn
         size += len(piece)
         if time.monotonic() - told_at >= PROGRESS_EVERY:
             told_at = time.monotonic()
-            await send(FrameKind.STEP, f"copied {size_text(size)}".encode())
+            await send(FrameKind.STEP, f"copied {format_size(size)}".encode())
         yield piece
 
 

@@ -20,7 +20,7 @@ from swarm_agent.manager.backups import (
 )
 from swarm_agent.manager.backups import recovery as recoveries
 from swarm_agent.manager.backups.cluster_state import find_subject
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.predicates import is_drained
 from swarm_agent.manager.volumes import starts
@@ -49,23 +49,25 @@ _RANDOM = random.SystemRandom()
 async def inspect(context: Context) -> Response:
     view = await context.store.read()
     volume = find_subject(view, context.term)
-    state, unstarted = view.get(BackupState, volume.id), service_start.unstarted(view, volume)
+    state, unstarted = view.get(BackupState, volume.id), service_start.find_unstarted_service(view, volume)
     waits = starts.waits(view, volume, times.now())
     if state is None:
         bare = Backups(volume=volume.name, generation=volume.generation, unstarted=unstarted, waits=waits)
         return json_response(bare)
-    newest = findings.newest(state, volume, [*state.snapshots, *findings.unlisted(view, state, volume)])
+    newest = findings.find_newest_backup(
+        state, volume, [*state.snapshots, *findings.list_outside_backups(view, state, volume)]
+    )
     answer = Backups(
         volume=volume.name,
         repository=f"{state.plan.repository}/{volume.name}",
         series=state.series,
         generation=volume.generation,
-        health=health(view, volume.id, time.time_ns()),
-        job=search.shown_job(state),
+        health=assess_backups(view, volume.id, time.time_ns()),
+        job=search.describe_job(state),
         outcomes=state.outcomes,
         snapshots=state.snapshots,
-        elsewhere=findings.unlisted(view, state, volume),
-        notes=notes.of_backups(view, state, volume),
+        elsewhere=findings.list_outside_backups(view, state, volume),
+        notes=notes.collect_notes(view, state, volume),
         newest=newest.id if newest is not None else "",
         listed_at=state.listed_at,
         copies=state.copies,
@@ -86,7 +88,7 @@ async def back_up(context: Context) -> Response:
 
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)
-        use = cluster_state.uses(tx).get(volume.name)
+        use = cluster_state.list_coverages(tx).get(volume.name)
         return jobs.start_backup(
             tx,
             volume,
@@ -102,7 +104,7 @@ async def back_up(context: Context) -> Response:
 
 
 async def cancel(context: Context) -> Response:
-    await context.store.update(lambda tx: jobs.cancel(tx, find_subject(tx, context.term)))
+    await context.store.update(lambda tx: jobs.cancel_job(tx, find_subject(tx, context.term)))
     return json_response({})
 
 
@@ -115,8 +117,8 @@ async def refresh(context: Context) -> Response:
 
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)
-        begin = search.start if search.is_needed(tx, volume) else jobs.start_listing
-        return begin(tx, volume, restores.reader(tx, volume, request.node), _RANDOM)
+        begin = search.start_search if search.is_needed(tx, volume) else jobs.start_listing
+        return begin(tx, volume, restores.choose_reader(tx, volume, request.node), _RANDOM)
 
     return json_response(await context.store.update(start))
 
@@ -128,7 +130,7 @@ async def restore(context: Context) -> Response:
         volume = find_volume(tx, context.term)
         if not request.to:
             refuse_second_writer(context, tx, volume.name)
-        return set_restores.start(tx, volume, request, _RANDOM)
+        return set_restores.start_restore(tx, volume, request, _RANDOM)
 
     return json_response(await context.store.update(start))
 
@@ -136,7 +138,9 @@ async def restore(context: Context) -> Response:
 async def recovery(context: Context) -> Response:
     view = await context.store.read()
     target = context.request.query.get("node", "")
-    plan = recoveries.plan(view, context.term, target, time.time_ns(), allow_mix=context.request.flag("allow_mix"))
+    plan = recoveries.plan_recovery(
+        view, context.term, target, time.time_ns(), allow_mix=context.request.flag("allow_mix")
+    )
     for entry in plan:
         refuse_second_writer(context, view, entry.volume)
     return json_response(plan)
@@ -144,13 +148,13 @@ async def recovery(context: Context) -> Response:
 
 async def plan_state(context: Context) -> Response:
     labels = context.request.json(StatePlanRequest).labels
-    await context.store.update(lambda tx: steps.declare_state(tx, cluster_state.plan_in(tx, labels)))
+    await context.store.update(lambda tx: steps.declare_state(tx, cluster_state.read_state_plan(tx, labels)))
     return json_response({})
 
 
 async def handover(context: Context) -> Response:
     view = await context.store.read()
     node = find_node(view, context.term)
-    if (left := replication.not_handed_over(view, node.id)) and not is_drained(node):
+    if (left := replication.list_pending_handovers(view, node.id)) and not is_drained(node):
         raise Conflict(f"node {context.term} keeps {', '.join(left)} until it is drained")
     return json_response(left)

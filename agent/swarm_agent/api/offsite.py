@@ -50,15 +50,15 @@ class NeedsPassword(BadRequest):
 
 
 async def status(context: Context) -> Response:
-    return json_response(offsite_health.status(await context.store.read(), time.time_ns()))
+    return json_response(offsite_health.build_status(await context.store.read(), time.time_ns()))
 
 
 async def declare(context: Context) -> Response:
     """A setting is stored only if its repository works. So a mistyped key does not end the copies."""
     request, view = context.request.json(OffsiteRequest), await context.store.read()
     levels.require(view, V0_7, "an off-site copy")
-    repository, known = _checked(request), offsite.setting(view)
-    password = offsite.state_password(view, request.password)
+    repository, known = _checked(request), offsite.get_setting(view)
+    password = offsite.read_state_password(view, request.password)
     if not password:
         raise NeedsPassword("the off-site copy needs state backups, which are off; give a password for them")
     if len(password.strip()) < cluster_state.MIN_SECRET:
@@ -82,11 +82,11 @@ async def declare(context: Context) -> Response:
         levels.require(view, V0_8, "an off-site copy whose keys may not delete backups")
 
     def store(tx: Tx) -> None:
-        if offsite.state_password(tx, request.password) != password:
+        if offsite.read_state_password(tx, request.password) != password:
             raise Conflict("the state backups have changed meanwhile; try again")
         if tx.get(BackupState, STATE) is None:
             _turn_on_state_backups(tx, password)
-        offsite.declare(tx, repository, request.keys, _RANDOM, append_only=rights.append_only)
+        offsite.set_repository(tx, repository, request.keys, _RANDOM, append_only=rights.append_only)
 
     if not request.dry_run:
         await context.store.update(store)
@@ -138,7 +138,7 @@ async def _test_rights(access: Access, seconds: float) -> KeyRights:
 
 async def _test(view: Reader, access: Access, *, dry_run: bool) -> None:
     """Raises Conflict unless this cluster can use the repository."""
-    known = offsite.setting(view)
+    known = offsite.get_setting(view)
     is_paused = known is not None and known.paused
     try:
         found = await probe(access, write=not dry_run and not is_paused)
@@ -169,15 +169,15 @@ def _turn_on_state_backups(tx: Tx, password: bytes) -> None:
         backup_labels.SCHEDULE: STATE_SCHEDULE,
         backup_labels.KEEP: STATE_KEEP,
     }
-    steps.declare_state(tx, cluster_state.plan_in(tx, labels))
+    steps.declare_state(tx, cluster_state.read_state_plan(tx, labels))
 
 
 async def turn_off(context: Context) -> Response:
-    await context.store.update(lambda tx: offsite.turn_off(tx, _RANDOM))
+    await context.store.update(lambda tx: offsite.disable_copy(tx, _RANDOM))
     return json_response({})
 
 
 async def sync(context: Context) -> Response:
     request = context.request.json(SyncRequest)
-    await context.store.update(lambda tx: offsite.sync(tx, _RANDOM, init=request.init, resume=request.resume))
+    await context.store.update(lambda tx: offsite.request_sync(tx, _RANDOM, init=request.init, resume=request.resume))
     return json_response({})

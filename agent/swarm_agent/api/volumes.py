@@ -7,7 +7,7 @@ import time
 from msgspec.structs import replace
 
 from swarm_agent.manager.backups import cluster_state, former_data, offsite_health, places
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.control.backup_plans import Coverage
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.proofs import schedule
@@ -37,7 +37,7 @@ from .running_owner import refuse_second_writer
 
 async def list_volumes(context: Context) -> Response:
     view = await context.store.read()
-    uses = cluster_state.uses(view)
+    uses = cluster_state.list_coverages(view)
     return json_response([_with_backup(view, info, uses) for info in listing.listing(view)])
 
 
@@ -48,7 +48,7 @@ async def inspect(context: Context) -> Response:
 
 def _with_backup(view: View, info: VolumeInfo, uses: dict[str, Coverage] | None = None) -> VolumeInfo:
     now = time.time_ns()
-    found = health(view, info.id, now)
+    found = assess_backups(view, info.id, now)
     info = replace(
         info,
         last_backup=found.last_time,
@@ -56,7 +56,7 @@ def _with_backup(view: View, info: VolumeInfo, uses: dict[str, Coverage] | None 
         backup_warning=found.warning,
         backup_passwords=state.passwords if (state := view.get(BackupState, info.id)) is not None else [],
         proof=_proof(schedule.health(view, info.id, now, uses)),
-        offsite=_offsite(offsite_health.health(view, info.id, now)),
+        offsite=_offsite(offsite_health.assess_copy(view, info.id, now)),
     )
     return _with_move_warning(view, info)
 
@@ -84,7 +84,7 @@ def _offsite(found: OffsiteHealth) -> OffsiteInfo | None:
 
 def _with_move_warning(view: Reader, info: VolumeInfo) -> VolumeInfo:
     state = view.get(BackupState, info.id)
-    return replace(info, move_warning=places.left_by_move(state, info.name, info.hostname)) if state else info
+    return replace(info, move_warning=places.describe_left_backups(state, info.name, info.hostname)) if state else info
 
 
 async def move(context: Context) -> Response:
@@ -106,7 +106,7 @@ async def adopt(context: Context) -> Response:
 
     def write(tx: Tx) -> VolumeInfo:
         refuse_second_writer(context, tx, context.term)
-        return listing.describe(tx, former_data.adopt(tx, context.term, request, RNG))
+        return listing.describe(tx, former_data.adopt_volume(tx, context.term, request, RNG))
 
     return json_response(await context.store.update(write))
 
@@ -129,6 +129,6 @@ def _backups_on(view: View, node: Node) -> list[DataWarning]:
     host, warnings = node.description.hostname, []
     for volume in sorted(view.all(Volume), key=lambda it: it.name):
         state = view.get(BackupState, volume.id)
-        if state is not None and (text := places.lost_by_removal(state, volume.name, host)):
+        if state is not None and (text := places.describe_lost_backups(state, volume.name, host)):
             warnings.append(DataWarning(volume=volume.name, node_id=node.id, hostname=host, text=text, backups=True))
     return warnings

@@ -19,7 +19,7 @@ from swarm_agent.volumes import programs
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.local_volumes import LocalVolumes
 from swarm_agent.volumes.store import is_empty
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 from . import copies, pause, room
 from .errors import BackupError
@@ -109,7 +109,7 @@ async def _extract(pieces: AsyncIterator[bytes], target: Path) -> None:
             ours.close()
             outcome = await asyncio.shield(running)
     if outcome.status:
-        raise BackupError(f"cannot unpack the archive: {one_line(outcome.errors, 400)}")
+        raise BackupError(f"cannot unpack the archive: {to_one_line(outcome.errors, 400)}")
     if tail != _END:
         raise BackupError("the archive is truncated, or is not a tar archive")
 
@@ -150,4 +150,4 @@ async def pack_entry(folder: Path, entry: str, name: str) -> AsyncGenerator[byte
                 yield piece
             outcome = await asyncio.shield(running)
     if outcome.status:
-        raise BackupError(f"cannot pack volume {name}: {one_line(outcome.errors, 400)}")
+        raise BackupError(f"cannot pack volume {name}: {to_one_line(outcome.errors, 400)}")

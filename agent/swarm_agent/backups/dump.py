@@ -23,7 +23,7 @@ from typing import Any, BinaryIO
 import aiohttp
 
 from swarm_agent.engine import EngineHttp, decoded, refusal
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from . import processes, room
 from .errors import BackupError
@@ -143,7 +143,7 @@ async def frames(content: aiohttp.StreamReader) -> AsyncIterator[tuple[int, byte
 def _append(file: BinaryIO, data: bytearray) -> None:
     try:
         if shutil.disk_usage(file.name).free - len(data) < room.RESERVE:
-            raise BackupError(f"the host's disk has no room for the dump after {size_text(file.tell())}")
+            raise BackupError(f"the host's disk has no room for the dump after {format_size(file.tell())}")
         file.write(data)
     except OSError as error:  # the engine's client would take it for a broken connection
         raise BackupError(f"cannot write the dump: {error.strerror}") from None

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from swarm_agent.background import end
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from .errors import BackupError
 
@@ -30,7 +30,7 @@ def require(folder: Path, size: int, reason: str = "") -> None:
     """Raise NoRoom unless `size` bytes fit besides the reserve."""
     needed, free = size + RESERVE, shutil.disk_usage(folder).free
     if free < needed:
-        raise NoRoom(f"the host needs {size_text(needed)} free in {folder}, but has {size_text(free)}{reason}")
+        raise NoRoom(f"the host needs {format_size(needed)} free in {folder}, but has {format_size(free)}{reason}")
 
 
 @contextlib.asynccontextmanager
@@ -48,7 +48,7 @@ async def guarded(*folders: Path, otherwise: str = "") -> AsyncIterator[None]:
             raise
         (full,) = await end(watch)
         raise NoRoom(
-            f"it was stopped, because the disk of {full} had less than {size_text(RESERVE)} free; "
+            f"it was stopped, because the disk of {full} had less than {format_size(RESERVE)} free; "
             f"make room there{otherwise}"
         ) from None
 

@@ -102,7 +102,7 @@ def read(view: Reader, place: str, keys: bytes) -> SavedContents:
 def _unknown_volumes(view: Reader, place: str, keys: bytes, known: set[str]) -> tuple[list[str], list[str]]:
     """The other volumes that have backups beside the state's or in the off-site copy, and the errors of the search."""
     places = {place: keys}
-    if (copy := offsite.setting(view)) is not None and not _is_copy(view, place):
+    if (copy := offsite.get_setting(view)) is not None and not _is_copy(view, place):
         places.setdefault(copy.repository, copy.secret.encode())
     names, errors = set(), []
     for address, secret in places.items():
@@ -140,7 +140,7 @@ def without_volumes(view: Reader, place: str) -> SavedContents:
 def _is_copy(view: Reader, place: str) -> bool:
     """The state backups may have a repository of their own, and a user may name that one."""
     state = view.get(BackupState, STATE)
-    return offsite.setting(view) is not None and (state is None or state.plan.repository != place)
+    return offsite.get_setting(view) is not None and (state is None or state.plan.repository != place)
 
 
 def _subnets(network: Network) -> list[str]:
@@ -193,8 +193,8 @@ async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:
                 snapshots = await _snapshots(view, state, volume.name, place, keys)
         except (BackupError, ValueError) as error:
             return replace(found, problem=str(error))
-        backups[volume.id] = [jobs.as_counted(state, it) for it in snapshots]  # as a recovery does
-        newest = findings.newest(state, volume, backups[volume.id])
+        backups[volume.id] = [jobs.apply_restored_generation(state, it) for it in snapshots]  # as a recovery does
+        newest = findings.find_newest_backup(state, volume, backups[volume.id])
         found = replace(found, warnings=findings.describe_newer(view, state, volume, snapshots) if newest else [])
         return replace(found, snapshot=newest, problem="" if newest else "its repository has no backup of its data")
 
@@ -212,8 +212,8 @@ async def _snapshots(view: Reader, state: BackupState, name: str, place: str, ke
     access = backup_plans.access(view, state.plan, name)
     if state.plan.repository == CLUSTER:
         given = replace(access, repository=f"{place}/{name}", keys=keys)
-        access = given if _is_copy(view, place) else offsite.order(view, state, name).access
+        access = given if _is_copy(view, place) else offsite.make_order(view, state, name).access
     with tempfile.TemporaryDirectory() as scratch, repository.opened(access, Path(scratch)) as opened:
         found = await Restic(opened).tagged()
-    copy = offsite.setting(view) if state.plan.repository == CLUSTER else None
+    copy = offsite.get_setting(view) if state.plan.repository == CLUSTER else None
     return as_listed(found, copy.writers) if copy is not None else list(found)

@@ -98,7 +98,7 @@ def _select_wanted(found: list[Snapshot], wanted: str, errors: list[str]) -> lis
         if (until := backup_choice.read_time(wanted, time.time())) is None:
             return [it for it in found if it.id.startswith(backup_choice.read_id(wanted))]
         _newest(found, "", errors)  # a time must not choose among clusters
-        return backup_choice.select_until(found, until)
+        return backup_choice.select_backups_until(found, until)
     except ValueError as error:
         raise BackupError("; ".join([str(error), *errors])) from None
 

@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 from swarm_agent.background import spawn
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 SLICE = "swarmbuild.slice"
 """A hyphen would nest it in another slice. It is part of BuildKit's cache keys, so another name empties the cache."""
@@ -140,4 +140,4 @@ async def _systemctl(*arguments: str) -> None:
         process.kill()
         raise NoLimit(f"systemd has not answered in {SYSTEMD_SECONDS:g} s") from None
     if process.returncode:
-        raise NoLimit(f"systemctl {arguments[0]} failed: {one_line(errors.decode(errors='replace'), 200)}")
+        raise NoLimit(f"systemctl {arguments[0]} failed: {to_one_line(errors.decode(errors='replace'), 200)}")

@@ -18,7 +18,7 @@ from pathlib import Path
 from swarm_agent.engine import EngineRefusal
 from swarm_agent.transfers.threads import in_thread
 from swarm_agent.transfers.tickets import SourceError
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from .archive import EngineArchive, pack
 from .cache import LayerCache
@@ -65,13 +65,13 @@ class Receiver:
         with closing(client):
             if self._files is None:
                 self._files = self._begin(contents_from(client, self.image))
-            size, reported = size_text(sum(file.layer.size for file in self._files)), 0.0
+            size, reported = format_size(sum(file.layer.size for file in self._files)), 0.0
             for file in [file for file in self._files if file.received < file.layer.size]:
                 for chunk in client.layer(file.layer.digest, file.received, file.layer.size):
                     self._append(file, chunk)
                     if time.monotonic() - reported >= REPORT:
                         reported = time.monotonic()
-                        self.report(f"{size_text(self.received)} of {size} from {hostname}")
+                        self.report(f"{format_size(self.received)} of {size} from {hostname}")
         self.report(f"unpacking {size}")
         self._wait_loaded()
         self._entry.arrived()
@@ -123,5 +123,5 @@ def check_space(size: int, cache: Path, data_root: Path) -> None:
     for folder, needed in disks.values():
         if needed > (free := shutil.disk_usage(folder).free):
             raise ImageUnavailable(
-                f"no space left on device: it needs {size_text(needed)}, and {size_text(free)} are free in {folder}"
+                f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free in {folder}"
             )

@@ -22,7 +22,7 @@ import msgspec
 from swarm_agent.model.host.disks import SPACE, limit_of
 from swarm_agent.pki.files import write_private
 from swarm_agent.transfers.tickets import SourceError
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from .contents import Contents, Layer, check, file_name
 from .disks import room_of
@@ -108,8 +108,8 @@ class Spares:
             reserve = unwritten + int(limit_of(SPACE, room) / 2)  # the raft log may be on this disk
             if size and size + reserve > room.free:
                 raise ImageUnavailable(
-                    f"no space left in {self.folder}: the spare copy needs {size_text(size)}, and "
-                    f"{size_text(reserve)} must stay free"
+                    f"no space left in {self.folder}: the spare copy needs {format_size(size)}, and "
+                    f"{format_size(reserve)} must stay free"
                 )
             files = self._reserved[image] = [LayerFile(self.place(image), layer) for layer in layers]
         return files

@@ -20,7 +20,7 @@ from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .ends.causes import collect_facts, find_cause
 from .ends.records import build_record
@@ -113,7 +113,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     if _waits_for_node(task):
         nodes = _verdicts(facts, task)
         fit = sum(1 for node in nodes if not node.objections)
-        sentences.append(f"{fit} of {counted(len(nodes), 'node')} can run the task now")
+        sentences.append(f"{fit} of {format_count(len(nodes), 'node')} can run the task now")
     if has_ended(task) and task is history[-1] and _is_given_up(service, task, history):
         policy = restart_policy(task.spec)
         attempts = f" (max attempts: {policy.max_attempts})" if policy.max_attempts else ""
@@ -265,7 +265,7 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     if dead and not mode_of(service.spec).is_job:
         shown = ", ".join(str(key) for key in dead[:5])
         sentences.append(
-            f"{counted(len(dead), 'slot stays', 'slots stay')} empty ({shown}) "
+            f"{format_count(len(dead), 'slot stays', 'slots stay')} empty ({shown}) "
             "because the restart policy allows no more attempts; "
             "update the service (with --force if nothing changed)"
         )
@@ -275,7 +275,7 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     stopping = (task for task in tasks if is_running(task) and still_stops(task, facts.nodes.get(task.node_id)))
     reasons.update(f"should stop, but is still running on node {facts.host(task.node_id)}" for task in stopping)
     for reason, count in reasons.most_common(WAITING_SHOWN):
-        sentences.append(f"{counted(count, 'task')}: {reason}")
+        sentences.append(f"{format_count(count, 'task')}: {reason}")
     sample = next((task for task in waiting if _waits_for_node(task)), None)
     replaced = [task for task in tasks if task.cause not in ("", Cause.SCALE)]
     return Explanation(
@@ -292,13 +292,13 @@ def _counts(service: Service, live: Sequence[Task]) -> str:
     running = sum(1 for task in live if is_running(task) and not is_waiting(task))
     mode = service.spec.mode
     if mode.replicated is not None:
-        return f"{running} of {counted(mode.replicated.replicas or 0, 'replica is', 'replicas are')} running"
+        return f"{running} of {format_count(mode.replicated.replicas or 0, 'replica is', 'replicas are')} running"
     if mode_of(service.spec).is_job:
         present = [task for task in live if task.job_iteration and task.job_iteration.index == iteration_of(service)]
         done = sum(1 for task in present if task.status.state is TaskState.COMPLETE)
-        progress = f"{counted(done, 'task')} completed, {len(present) - done} in progress"
+        progress = f"{format_count(done, 'task')} completed, {len(present) - done} in progress"
         return f"run {iteration_of(service)} of the job: {progress}"
-    return f"{running} of {counted(len(live), 'task is', 'tasks are')} running"
+    return f"{running} of {format_count(len(live), 'task is', 'tasks are')} running"
 
 
 def _schedule_facts(service: Service, now: int) -> list[str]:
@@ -339,11 +339,12 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
     sentences += _faults(facts, [node.id], here)
     counts = Counter(task.node_id for task in facts.tasks if is_live(task) and not has_ended(task))
     sentences.append(
-        f"{counted(counts[node.id], 'task')} should run on the node, and {counted(leaving, 'is', 'are')} stopping"
+        f"{format_count(counts[node.id], 'task')} should run on the node, "
+        f"and {format_count(leaving, 'is', 'are')} stopping"
     )
     loads = sorted(counts[node_id] for node_id in facts.nodes)
     if len(loads) > 1:
-        span = f"{loads[0]} to {counted(loads[-1], 'task')}"
+        span = f"{loads[0]} to {format_count(loads[-1], 'task')}"
         sentences.append(f"the cluster's nodes have {span} (median: {loads[len(loads) // 2]})")
     services = {task.service_id for task in here}
     before = predecessors(history for id_ in services for history in facts.of_service(id_).values())

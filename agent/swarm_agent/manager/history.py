@@ -39,7 +39,7 @@ from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 from .control import levels
 from .control.names import validate_object_name
@@ -80,7 +80,7 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
         tx.delete(Deployment, one.id)
     if tidies_others:
         _forget_abandoned(tx, request.stack)
-    user, commit = one_line(request.user, _LONGEST), one_line(request.commit, _LONGEST)
+    user, commit = to_one_line(request.user, _LONGEST), to_one_line(request.commit, _LONGEST)
     number = earlier[-1].number + 1 if earlier else 1
     entry = Deployment(
         id=new_id(rng), stack=request.stack, number=number, user=user, commit=commit, restores=request.restores
@@ -136,7 +136,7 @@ def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
     others = [it for it in entry.backups if (it.volume, it.job) != (volume.name, request.job)]
     if len(others) >= MOST_BACKUPS:
         raise Conflict(f"the history can record at most {MOST_BACKUPS} backups of a deployment")
-    before = one_line(request.before, _LONGEST)
+    before = to_one_line(request.before, _LONGEST)
     backup = DeploymentBackup(volume=volume.name, job=request.job, before=before, snapshot=stored)
     return tx.update(replace(entry, backups=[*others, backup]))
 

@@ -19,7 +19,7 @@ def families(view: Reader, now: int) -> list[str]:
 
 
 def _proofs(view: Reader, names: dict[str, str], now: int) -> list[str]:
-    uses = cluster_state.uses(view)
+    uses = cluster_state.list_coverages(view)
     found = {name: schedule.health(view, id_, now, uses) for id_, name in names.items()}
     states = {name: one.state for name, one in found.items() if one.state != "none"}
     proven = {name: one.proven for name, one in found.items() if one.proven is not None}
@@ -36,7 +36,7 @@ def _proofs(view: Reader, names: dict[str, str], now: int) -> list[str]:
 
 
 def _offsite(view: Reader, names: dict[str, str], now: int) -> list[str]:
-    found = {name: offsite_health.health(view, id_, now) for id_, name in names.items()}
+    found = {name: offsite_health.assess_copy(view, id_, now) for id_, name in names.items()}
     covered = {name: one for name, one in found.items() if one.state != "uncovered"}
     times = {name: _seconds(one.last_time) for name, one in covered.items() if one.last is not None}
     troubled = {name: bool(one.problem) or one.state == "paused" for name, one in covered.items()}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.images.locations import missing_images
 from swarm_agent.manager.routes.status import route_list
 from swarm_agent.manager.volumes.listing import listing
@@ -70,7 +70,7 @@ def _volumes(view: Reader, now: int) -> list[str]:
     sizes = {one.name: one.size for one in volumes if one.size >= 0}
     problems = {one.name: bool(one.problem) for one in volumes}
     moves = {one.name: min(one.move.copied / max(one.move.size, 1), 1) for one in volumes if one.move is not None}
-    backups = {one.name: found for one in volumes if (found := health(view, one.id, now)).state != "none"}
+    backups = {one.name: found for one in volumes if (found := assess_backups(view, one.id, now)).state != "none"}
     last = {name: parse_rfc3339(one.last_time) // SECOND for name, one in backups.items() if one.last is not None}
     failed = {name: one.failed for name, one in backups.items()}
     overdue = {name: one.overdue for name, one in backups.items()}

@@ -114,7 +114,9 @@ def at_risk(view: Reader, volume: Volume, gone: Collection[str]) -> VolumeAtRisk
     """What the loss of the nodes in `gone` means for one of their volumes. Pure."""
     bare = VolumeAtRisk(name=volume.name, node_id=volume.node_id, constraints=_unmet_constraints(view, volume, gone))
     state = view.get(BackupState, volume.id)
-    newest = findings.newest(state, volume, _list_surviving(view, state, gone)) if state is not None else None
+    newest = (
+        findings.find_newest_backup(state, volume, _list_surviving(view, state, gone)) if state is not None else None
+    )
     backup, mix, note = sets.choose_backup(view, volume, lambda of, _: _list_surviving(view, of, gone))
     bare = replace(bare, mix=mix, note=note)
     if state is not None and state.last is not None and findings.is_older_than_last(state, newest):
@@ -141,10 +143,13 @@ def _list_surviving(view: Reader, state: BackupState, gone: Collection[str]) -> 
 
     def survives(snapshot: Snapshot) -> bool:
         if state.plan.repository == CLUSTER:
-            return bool(replication.nodes_with(view, state, snapshot).difference(gone))
+            return bool(replication.find_holders(view, state, snapshot).difference(gone))
         return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
 
-    return [jobs.as_counted(state, it) for it in (*filter(survives, state.snapshots), *offsite.snapshots(view, state))]
+    return [
+        jobs.apply_restored_generation(state, it)
+        for it in (*filter(survives, state.snapshots), *offsite.list_snapshots(view, state))
+    ]
 
 
 def begin(view: Reader, members: RaftMembership, own: Node, lost: Collection[str], now: str) -> QuorumRecovery:

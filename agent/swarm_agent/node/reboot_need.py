@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from swarm_client.rules.words import listed
+from swarm_client.rules.words import join_names
 
 CORE_PACKAGES = ("kernel", "kernel-core", "kernel-rt", "glibc", "linux-firmware", "systemd", "dbus", "dbus-broker",
                  "dbus-daemon", "microcode_ctl")  # fmt: skip
@@ -63,7 +63,7 @@ def _rpm(root: Path) -> str:
 
 def _updated(packages: Iterable[str]) -> str:
     names = sorted(set(packages))
-    return f"updated: {listed(names)}" if names else ""
+    return f"updated: {join_names(names)}" if names else ""
 
 
 def newer_kernel(running: str, installed: Iterable[str]) -> str:

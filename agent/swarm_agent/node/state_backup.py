@@ -153,7 +153,7 @@ def take_over(tx: Tx, state: SavedState, hostname: str) -> None:
         spec, description = NodeSpec(availability="active"), NodeDescription(hostname=hostname)
         tx.create(as_leader(Node(id=state.node_id, spec=spec, description=description), state))
     sole_manager(tx, state.node_id)
-    offsite.after_restore(tx)
+    offsite.pause_restored_copy(tx)
     for cluster in tx.all(Cluster):
         if state.node_id in cluster.blacklisted:
             kept = {id_: until for id_, until in cluster.blacklisted.items() if id_ != state.node_id}

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.model.notification.notifications import Alert
-from swarm_client.rules.words import counted, headed
+from swarm_client.rules.words import format_count, prefix_name
 
 MAX_NAMES = 5  # of alerts that read alike
 
@@ -43,8 +43,10 @@ def write(cluster: str, alerts: Iterable[Alert]) -> Notification:
     first, *others = new or ended
     more = f" (and {len(others)} more)" if others else ""
     if still_open := len(ordered) - len(new) - len(ended):
-        parts.append(f"{counted(still_open, 'earlier problem is', 'earlier problems are')} open; see `swarm status`.")
-    title = f"[{cluster}] {'' if new else 'Ended: '}{headed(first.name, first.text)}{more}"
+        parts.append(
+            f"{format_count(still_open, 'earlier problem is', 'earlier problems are')} open; see `swarm status`."
+        )
+    title = f"[{cluster}] {'' if new else 'Ended: '}{prefix_name(first.name, first.text)}{more}"
     kind = "success" if not new else "failure" if first.severity == "bad" else "warning"
     return Notification(_line(title), "\n\n".join(parts), kind)
 
@@ -67,7 +69,7 @@ def _alike(alerts: Iterable[Alert]) -> Iterator[list[Alert]]:
 def _paragraph(alike: Sequence[Alert]) -> str:
     first, names = alike[0], list(dict.fromkeys(one.name for one in alike))
     more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    head = headed(", ".join(names[:MAX_NAMES]) + more, first.text)
+    head = prefix_name(", ".join(names[:MAX_NAMES]) + more, first.text)
     if first.ended:
         lines = [
             f"Ended: {head}",

@@ -6,7 +6,7 @@ import enum
 from collections import Counter
 from collections.abc import Iterable
 
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 
 class Activity(enum.StrEnum):
@@ -43,6 +43,6 @@ def describe_activities(activities: Iterable[Activity]) -> str:
     first, *others = (it for it in Activity if counts[it])
     if not others:
         return f"The service is {first}" if counts[first] == 1 else f"All {counts[first]} services are {first}"
-    parts = [counted(counts[first], f"service is {first}", f"services are {first}")]
-    parts += (counted(counts[it], f"is {it}", f"are {it}") for it in others)
+    parts = [format_count(counts[first], f"service is {first}", f"services are {first}")]
+    parts += (format_count(counts[it], f"is {it}", f"are {it}") for it in others)
     return f"{', '.join(parts[:-1])} and {parts[-1]}"

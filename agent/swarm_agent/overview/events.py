@@ -14,7 +14,7 @@ from swarm_agent.manager.orchestrator.tasks import Cause, age_order, histories, 
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .schema import EventRow
 from .services import host_name
@@ -67,7 +67,7 @@ def _of_service(name: str, action: str, about: dict[str, str]) -> Iterator[tuple
     if "replicas.new" in about and "replicas.old" in about:
         yield (
             "scale",
-            f"{name} was scaled from {about['replicas.old']} to {counted(int(about['replicas.new']), 'task')}",
+            f"{name} was scaled from {about['replicas.old']} to {format_count(int(about['replicas.new']), 'task')}",
         )
     text = _UPDATES.get(about.get("updatestate.new", ""))
     if text:

@@ -9,7 +9,7 @@ from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339
 from swarm_client.rules.remedies import DISASTERS_PAGE
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .schema import HostRow, Problem
 
@@ -60,12 +60,14 @@ def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | N
     needed = len(managers) // 2 + 1
     if not has_leader:
         text = "this manager reaches no leader: it can change nothing, and may show an old state"
-        reason = f"{needed} of {counted(len(managers), 'manager')} must {'reach each other' if needed > 1 else 'be up'}"
+        reason = (
+            f"{needed} of {format_count(len(managers), 'manager')} must {'reach each other' if needed > 1 else 'be up'}"
+        )
         reason += ", and this manager needs a link to their leader" if needed > 1 else ""
         return Problem(kind="cluster", id="", name="cluster", text=text, reason=reason, severity="bad")
     if up < len(managers) and up <= needed:
         text = "if one more manager fails, nothing can be changed"
-        reason = f"{up} of {counted(len(managers), 'manager')} {'is' if up == 1 else 'are'} up"
-        reason += f", and {counted(needed, 'is', 'are')} needed"
+        reason = f"{up} of {format_count(len(managers), 'manager')} {'is' if up == 1 else 'are'} up"
+        reason += f", and {format_count(needed, 'is', 'are')} needed"
         return Problem(kind="cluster", id="", name="cluster", text=text, reason=reason)
     return None

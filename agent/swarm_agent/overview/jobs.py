@@ -11,7 +11,7 @@ from swarm_agent.model.service.ends import RunResult
 from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import moment_text
+from swarm_client.rules.words import format_stamp
 
 _TEXTS = {
     RunResult.FAILED: "its last run failed",
@@ -30,5 +30,5 @@ def find_job_problem(view: Reader, service: Service, live: Sequence[Task]) -> tu
     if (record := find_setback(view, service)) is None:
         return None
     entry = describe_record(record)
-    reason = "; ".join(filter(None, (f"at {moment_text(entry.time)}, {entry.text}", entry.remedy)))
+    reason = "; ".join(filter(None, (f"at {format_stamp(entry.time)}, {entry.text}", entry.remedy)))
     return _TEXTS[judge_result(record.facts.cause)], reason

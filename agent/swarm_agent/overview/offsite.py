@@ -12,7 +12,7 @@ from .schema import Problem
 
 def problems(view: Reader, now: int) -> list[Problem]:
     """One at most, because a repository that fails does so for all volumes."""
-    status = offsite_health.status(view, now)
+    status = offsite_health.build_status(view, now)
     troubled = [it for it in status.copies if it.problem]
     if status.paused:
         text, reason = "it is paused", offsite.PAUSED

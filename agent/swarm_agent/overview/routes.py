@@ -13,7 +13,7 @@ from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.routing.route_api import RouteStatus
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.store.view import Change, Reader
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .rows import GroupedRows
 from .schema import Problem, RouteRow
@@ -75,7 +75,7 @@ def row_of(route: RouteStatus) -> RouteRow:
 
 def _problem(rows: Sequence[RouteRow]) -> Problem:
     first = min(rows, key=lambda row: row.name)
-    others = f" (and {counted(len(rows) - 1, 'other route')})" if len(rows) > 1 else ""
+    others = f" (and {format_count(len(rows) - 1, 'other route')})" if len(rows) > 1 else ""
     text = _TEXTS[first.state] + others
     return Problem(
         kind="route", id=first.service, name=first.name, text=text, reason=first.reason, severity=first.state

@@ -45,7 +45,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.kept_folders import is_in_scratch
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .jobs import find_job_problem
 from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
@@ -235,7 +235,7 @@ def _problem(
         return "its tasks keep failing", error
     if missing <= 0:
         return "", ""
-    count = f"{counted(missing, 'task does', 'tasks do')} not run"
+    count = f"{format_count(missing, 'task does', 'tasks do')} not run"
     if held := next(filter(is_held, live), None):
         return count, held.status.err
     if mode_of(service.spec).is_job:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.model.backup.backups import STATE
 from swarm_agent.store.view import Reader
 
@@ -10,7 +10,7 @@ from .schema import Problem
 
 
 def problems(view: Reader, now: int) -> list[Problem]:
-    found = health(view, STATE, now)
+    found = assess_backups(view, STATE, now)
     if not found.problem:
         return []
     text, severity = ("its backup is overdue", "bad") if found.overdue else ("its backup failed", "warning")

@@ -16,7 +16,7 @@ from swarm_agent.model.objects import Fault, Node, Service, Task
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.store.view import Change, Reader
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from . import access_keys, disks, encryption, faults, floating, images, notifications, stalls
 from .activity import describe_activities, judge_activity
@@ -215,15 +215,15 @@ def _sentence(rows: Iterable[ServiceRow], busy: int, problems: Sequence[Problem]
     """The cluster in one sentence. `routes`: how many need attention; several may share one problem."""
     if not problems:
         if busy:
-            return f"{counted(busy, 'service is', 'services are')} starting or being updated"
+            return f"{format_count(busy, 'service is', 'services are')} starting or being updated"
         activities = (judge_activity(it.mode, it.wanted, it.running, it.completed, it.schedule) for it in rows)
         return describe_activities(activities)
     down = sum(problem.kind == "node" for problem in problems)
     counts = {noun: len({one.id for one in problems if one.kind in kinds}) for noun, kinds in _NOUNS.items()}
     counts["route"] = routes
     failing = [problem for problem in problems if problem.kind not in _RANKS]
-    nouns = [counted(count, noun) for noun, count in counts.items() if count]
-    parts = [counted(down, "host is down", "hosts are down")] if down else []
+    nouns = [format_count(count, noun) for noun, count in counts.items() if count]
+    parts = [format_count(down, "host is down", "hosts are down")] if down else []
     parts += [failing[0].text] if failing else []
     if nouns:
         listed = " and ".join(filter(None, (", ".join(nouns[:-1]), nouns[-1])))

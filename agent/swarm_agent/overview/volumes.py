@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from swarm_agent.manager.backups import cluster_state, offsite_health
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.proofs import schedule
 from swarm_agent.manager.volumes.listing import listing
 from swarm_agent.manager.volumes.unmanaged import warnings_of
@@ -69,8 +69,10 @@ class VolumeRows(GroupedRows[VolumeRow]):
         return [*self._problems, *self._left.values()]
 
     def _refresh_volumes(self, view: Reader, now: int) -> dict[str, VolumeRow | None]:
-        uses = cluster_state.uses(view) if view.all(ProofState) else {}  # it reads all services
-        volumes = [(it, health(view, it.id, now), schedule.health(view, it.id, now, uses)) for it in listing(view)]
+        uses = cluster_state.list_coverages(view) if view.all(ProofState) else {}  # it reads all services
+        volumes = [
+            (it, assess_backups(view, it.id, now), schedule.health(view, it.id, now, uses)) for it in listing(view)
+        ]
         self._problems = [problem for volume in volumes for problem in _problems_of(*volume)]
         self._problems += state_backups.problems(view, now) + offsite.problems(view, now)
         self._problems += proofs.problems(STATE, STATE, schedule.health(view, STATE, now, uses))
@@ -84,7 +86,7 @@ def _can_change_users(change: Change) -> bool:
 
 
 def _row(view: Reader, info: VolumeInfo, backups: BackupHealth, proof: ProofHealth, now: int) -> VolumeRow:
-    copy = offsite_health.health(view, info.id, now)
+    copy = offsite_health.assess_copy(view, info.id, now)
     move, passing = _move(view.get(Volume, info.id), info), "" if info.problem else _PASSING.get(info.state, "")
     severities = sorted(problem.severity for problem in _problems_of(info, backups, proof))  # "bad" comes first
     users = (view.by_name(Service, name) for name in info.services)

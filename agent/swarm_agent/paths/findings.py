@@ -12,7 +12,7 @@ from typing import NamedTuple
 from swarm_agent.model.host.checks import DATA_PORT, LARGE_PACKETS, LINK
 from swarm_agent.model.objects import Fault
 from swarm_agent.network.plan.tables import NetworkTables
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .rows import PathCause, PathKind, PathRow, PathVerdict
 from .targets import PathTarget
@@ -107,4 +107,4 @@ def _services_by_only_host(tables: NetworkTables) -> dict[str, list[str]]:
 
 def _some(names: list[str]) -> str:
     more = len(names) - NAMED_SERVICES
-    return ", ".join(names[:NAMED_SERVICES]) + (f" and {counted(more, 'other service')}" if more > 0 else "")
+    return ", ".join(names[:NAMED_SERVICES]) + (f" and {format_count(more, 'other service')}" if more > 0 else "")

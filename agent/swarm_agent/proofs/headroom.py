@@ -9,7 +9,7 @@ from pathlib import Path
 from swarm_agent.backups import room
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.host.disks import SPACE, DiskRoom, limit_of
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 MEMORY_RESERVE = 256 << 20  # bytes that stay available
 LEAST_MEMORY = 256 << 20  # bytes for restic, and for a service that reserves less
@@ -45,7 +45,8 @@ def require(folder: Path, space: int, memory: int) -> None:
     for what, needed, spare in (("disk space", space, spare_space(folder)), ("memory", memory, spare_memory())):
         if spare < needed:
             raise Postponed(
-                f"it needs {size_text(needed)} of {what}, but the host has only {size_text(max(spare, 0))} available"
+                f"it needs {format_size(needed)} of {what}, "
+                f"but the host has only {format_size(max(spare, 0))} available"
             )
 
 

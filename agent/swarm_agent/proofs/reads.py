@@ -21,7 +21,7 @@ from swarm_agent.model.backup.proof_messages import ServiceTrial
 from swarm_agent.model.backup.reads import BackupExec, ReadAction, ReadOrder, ReadSource
 from swarm_agent.model.errors import ClusterError, Conflict, reason_of
 from swarm_client.rules.backup_frames import FrameKind
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from . import headroom
 from .host import RETRY, STOP_SECONDS
@@ -138,7 +138,7 @@ class ReadWork:
 
     async def _download(self, source: ReadSource) -> Path:
         if not self.order.path:
-            await self._tell(f"restoring {size_text(source.snapshot.size)} of {source.name} into a temporary folder")
+            await self._tell(f"restoring {format_size(source.snapshot.size)} of {source.name} into a temporary folder")
         target = self.folder / "restored" / source.name
         target.mkdir(parents=True)
         with self._open_repository(source) as restic:

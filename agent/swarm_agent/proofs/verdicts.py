@@ -14,7 +14,7 @@ from swarm_agent.model.backup.backup_labels import VERIFY_COMMAND, VERIFY_START
 from swarm_agent.model.backup.proof_messages import ProofResult, ServiceTrial
 from swarm_agent.model.backup.proofs import ProofVerdict
 from swarm_agent.model.volume.volume_labels import says_replicated
-from swarm_client.rules.words import counted, listed
+from swarm_client.rules.words import format_count, join_names
 
 MANY = 10
 """Fewer new files may be a lock, a log and the like. A database of one file then gets a weak result, and no failure."""
@@ -85,10 +85,10 @@ def _began_anew(volume: FileChanges) -> bool:
 
 
 def _lacks(volume: FileChanges) -> str:
-    files = counted(len(volume.created), "file")
+    files = format_count(len(volume.created), "file")
     return (
         f"the backup of {volume.name} lacks {files} that the service creates in an empty folder "
-        f"({listed(sorted(volume.created))})"
+        f"({join_names(sorted(volume.created))})"
     )
 
 

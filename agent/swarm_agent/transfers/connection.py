@@ -27,7 +27,7 @@ import msgspec
 
 from swarm_agent.model.transfers import AnswerHeader, Ticket
 from swarm_agent.pki.authority import identity_of_der
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from . import tickets
 from .threads import in_thread, threadsafe
@@ -109,7 +109,7 @@ class TransferClient(Generic[R]):
             yield buffer[:count]
             if (now := time.monotonic()) - since > SLOW_SECONDS:
                 if got < SLOW_BYTES and left:
-                    raise SourceError(f"the source host sent only {size_text(got)} in {now - since:.0f} s")
+                    raise SourceError(f"the source host sent only {format_size(got)} in {now - since:.0f} s")
                 since, got = now, 0
 
     def _answer(self) -> AnswerHeader:

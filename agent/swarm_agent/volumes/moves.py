@@ -34,7 +34,7 @@ from swarm_agent.model.errors import reason_of
 from swarm_agent.model.volume.volume_messages import MovePhase, MoveProgress, NeededImage, Transfer
 from swarm_agent.pki.files import write_private
 from swarm_agent.transfers.tunnel import Tunnel
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from . import programs, rsync
 from .errors import VolumeBusy, VolumeError
@@ -279,8 +279,8 @@ class IncomingMove:
         needed = max(size - self._staged, 0) + self.reserved() + SPARE_BYTES + int(size * SPARE_SHARE)
         if free < needed:
             raise VolumeError(
-                f"not enough free space: the move needs {size_text(needed)} in {self.ownership.store.home}, "
-                f"but only {size_text(free)} are free"
+                f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
+                f"but only {format_size(free)} are free"
             )
 
 

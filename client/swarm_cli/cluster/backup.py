@@ -15,10 +15,10 @@ from swarm_client.api.polling import ignore, poll
 from swarm_client.operations import volume_restore
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import ID, JobFailed, Jobs
-from swarm_client.resources.volumes import path_of
+from swarm_client.resources.volumes import make_volume_path
 from swarm_client.rules import backup_choice
 from swarm_client.rules.keep_rules import GRACE_DAYS, describe_keep
-from swarm_client.rules.words import counted, moment_text, size_text
+from swarm_client.rules.words import format_count, format_size, format_stamp
 
 from . import recover
 from .console import ask_consent
@@ -77,7 +77,7 @@ def backup(
     The backup continues if you interrupt this command.
     """
     if cancel:
-        client.delete(path_of(name, "backups"))
+        client.delete(make_volume_path(name, "backups"))
         console.print(f"{name}: cancelled")
         return
     if expire_now:
@@ -85,22 +85,22 @@ def backup(
             f"This deletes all backups that the present retention rules do not keep, also the manual ones of the last "
             f"{GRACE_DAYS} days. It applies to {name} and to the volumes that are saved with it."
         )
-        for volume, expiring in client.get(path_of(name, "backups"), expiring=1).get("Expiring", {}).items():
+        for volume, expiring in client.get(make_volume_path(name, "backups"), expiring=1).get("Expiring", {}).items():
             for old in expiring:
-                console.print(f"  {volume}: delete backup {old['ID'][:ID]} of {moment_text(old['Time'])}")
+                console.print(f"  {volume}: delete backup {old['ID'][:ID]} of {format_stamp(old['Time'])}")
         ask_consent("Back up, and delete them?", given=yes)
     jobs = Jobs(client, tell=console.print)
     started = jobs.start(name, "backups", {"Init": init, "ExpireNow": expire_now})
     errors = []
     for volume in sorted(started.volumes, key=lambda volume: volume != name):
         outcome = jobs.await_outcome(volume, started.job)
-        found = client.get(path_of(volume, "backups"))
+        found = client.get(make_volume_path(volume, "backups"))
         if written := outcome.snapshot:
-            console.print(f"{volume}: saved {size_text(written.size)} as backup {written.short_id}")
+            console.print(f"{volume}: saved {format_size(written.size)} as backup {written.short_id}")
             for line in describe_expiry(outcome, found):
                 console.print(f"  {line}")
         elif outcome.expired_count:
-            console.print(f"{volume}: deleted {counted(outcome.expired_count, 'old backup')}")
+            console.print(f"{volume}: deleted {format_count(outcome.expired_count, 'old backup')}")
         if outcome.error:
             errors.append(f"{volume}: {outcome.error}")
         elif warning := found["Health"].get("Warning"):
@@ -111,9 +111,9 @@ def backup(
 
 def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
     """List the backups in a volume's repository, newest first."""
-    if not (running := client.get(path_of(name, "backups")).get("Job")) or running["Action"] == "list":
-        Jobs(client, tell=ignore if as_json else console.print).refresh(name)
-    found = client.get(path_of(name, "backups"))
+    if not (running := client.get(make_volume_path(name, "backups")).get("Job")) or running["Action"] == "list":
+        Jobs(client, tell=ignore if as_json else console.print).refresh_backups(name)
+    found = client.get(make_volume_path(name, "backups"))
     if as_json:
         console.print_json(data=found)
         return
@@ -123,12 +123,12 @@ def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
         console.print(f"  {place(copy)}")
     if job := found.get("Job"):
         console.print(
-            f"A {job['Action']} runs since {moment_text(job['StartedAt'])}. The list was read before that job started."
+            f"A {job['Action']} runs since {format_stamp(job['StartedAt'])}. The list was read before that job started."
         )
     if keep := found.get("Keep"):
         console.print("\n".join([f"Retention: {describe_keep(keep)}", *describe_former_keep(found)]))
     if next_at := found["Health"].get("NextAt"):
-        console.print(f"Next backup: {moment_text(next_at)}")
+        console.print(f"Next backup: {format_stamp(next_at)}")
     for text in filter(None, map(found["Health"].get, ("Problem", "Warning"))):
         console.print(f"Warning: {text}")
 
@@ -149,8 +149,8 @@ def _table(found: Json) -> TextTable:
             note = "; ".join(filter(None, (note, f"in {repository}")))
         cause = one.get("Cause") if one.get("Cause") != "scheduled" else ""
         note = "; ".join(filter(None, (note, found.get("Notes", {}).get(one["ID"]), cause)))
-        when = moment_text(one["Time"]), age(one["Time"])
-        table.add_row(one["ID"][:ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
+        when = format_stamp(one["Time"]), age(one["Time"])
+        table.add_row(one["ID"][:ID], *when, "dump" if one["Dump"] else "files", format_size(one["Size"]), note)
     return table
 
 
@@ -175,7 +175,7 @@ def restore(
     request: Json = {"Snapshot": snapshot, "To": to, "Node": node, "Together": together, "AllowMix": allow_mix}
     jobs = Jobs(client, tell=console.print)
     try:
-        jobs.refresh(name, node)
+        jobs.refresh_backups(name, node)
     except JobFailed as error:
         if snapshot in backup_choice.NEWEST or backup_lists.read_time(snapshot):
             raise

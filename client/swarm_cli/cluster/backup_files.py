@@ -20,7 +20,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.operations import backup_reads
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.rules import backup_choice
-from swarm_client.rules.words import moment_text, size_text
+from swarm_client.rules.words import format_size, format_stamp
 
 from . import fetched_files
 from .console import ask_consent, console_for
@@ -82,10 +82,10 @@ def list_files(client: Client, name: str, path: str, snapshot: str, recursive: b
 
 
 def _format_entry(entry: Json) -> str:
-    owner, size = f"{entry['UID']}:{entry['GID']}", size_text(entry["Size"]) if entry["Type"] == "file" else "-"
+    owner, size = f"{entry['UID']}:{entry['GID']}", format_size(entry["Size"]) if entry["Type"] == "file" else "-"
     path = entry["Path"] if entry["Path"].isprintable() else repr(entry["Path"])
     mark = _MARKS.get(entry["Type"], "")
-    return harmless(f"{entry['Mode']}  {owner:<11} {size:>8}  {moment_text(entry['ModifiedAt'])}  {path}{mark}")
+    return harmless(f"{entry['Mode']}  {owner:<11} {size:>8}  {format_stamp(entry['ModifiedAt'])}  {path}{mark}")
 
 
 def fetch_path(

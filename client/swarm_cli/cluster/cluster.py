@@ -16,7 +16,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, read_problems
 from swarm_client.resources.cluster import set_labels
 from swarm_client.resources.ends import read_explanation
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from . import quorum
 from .encryption import show_encryption
@@ -249,7 +249,7 @@ def rebalance(client: Client, console: Console, service: str, dry_run: bool, aut
     word = "would be moved" if dry_run else "is being moved" if one else "are being moved, one at a time per service"
     balanced = f"{service} is balanced" if service else "all services are balanced"
     nothing = "nothing to move now" if answer["LeftAlone"] else balanced
-    console.print(f"{counted(len(moves), 'task')} {word}" if moves else nothing)
+    console.print(f"{format_count(len(moves), 'task')} {word}" if moves else nothing)
     for left in answer["LeftAlone"]:
         console.print(f"left alone: {left['Service']}: {left['Reason']}")
 

@@ -18,7 +18,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.operations import disks
-from swarm_client.rules.words import counted, listed, moment_text, size_text
+from swarm_client.rules.words import format_count, format_size, format_stamp, join_names
 
 from .console import ask_consent
 
@@ -59,14 +59,14 @@ def _format_disk(hostname: str, disk: Json) -> str:
         groups[item["Stack"], item["Kind"]][item["Name"]] += item["Size"]
     table = TextTable("STACK", "KIND", "SIZE", "LARGEST")
     for (stack, kind), sizes in sorted(groups.items(), key=lambda group: -group[1].total()):
-        names = [f"{name} ({size_text(size)})" if len(sizes) > 1 else name for name, size in sizes.most_common()]
-        table.add_row(stack or "-", kind, size_text(sizes.total()), listed(names, 2))
-    facts = [f"{size_text(disk['Free'])} of {size_text(disk['Size'])} free"]
+        names = [f"{name} ({format_size(size)})" if len(sizes) > 1 else name for name, size in sizes.most_common()]
+        table.add_row(stack or "-", kind, format_size(sizes.total()), join_names(names, 2))
+    facts = [f"{format_size(disk['Free'])} of {format_size(disk['Size'])} free"]
     if disk["Inodes"]:
         facts.append(f"{100 * disk['FreeInodes'] // disk['Inodes']} % of the inodes free")
-    reserve = f"reserve {size_text(disk['Reserve'])} of {size_text(disk['FullReserve'])}"
+    reserve = f"reserve {format_size(disk['Reserve'])} of {format_size(disk['FullReserve'])}"
     facts.append(reserve if disk["FullReserve"] else "no reserve")
-    return harmless(f"{hostname}: the disk of {listed(disk['Paths'])}\n{', '.join(facts)}\n{table}")
+    return harmless(f"{hostname}: the disk of {join_names(disk['Paths'])}\n{', '.join(facts)}\n{table}")
 
 
 def prune_copies(
@@ -90,7 +90,7 @@ def prune_copies(
     found = {copy["ID"] for copy in plan.delete + plan.keep}
     missing = [copy_id for copy_id in ids or () if copy_id not in found]
     if missing or (volume and not found):
-        wanted = listed(missing) or f"of volume {volume}"
+        wanted = join_names(missing) or f"of volume {volume}"
         raise ClientError(f"found no set-aside copy {wanted}", remedy="list them with `swarm disk prune --dry-run`")
     console.print(_format_plan(plan) if found else "There are no set-aside copies.")
     if any(copy["Standing"] == disks.REPLACED for copy in plan.keep):
@@ -102,7 +102,7 @@ def prune_copies(
     if ids and plan.keep:
         raise ClientError(harmless(f"nothing was deleted, because copy {plan.keep[0]['ID']} must stay"))
     if plan.delete:
-        ask_consent(f"Delete {counted(len(plan.delete), 'copy', 'copies')}? This cannot be undone.", given=yes)
+        ask_consent(f"Delete {format_count(len(plan.delete), 'copy', 'copies')}? This cannot be undone.", given=yes)
     elif found:
         console.print("Nothing was deleted.")
     for copy in plan.delete:
@@ -114,9 +114,11 @@ def _format_plan(plan: disks.PrunePlan) -> TextTable:
     table = TextTable("ACTION", "HOST", "VOLUME", "COPY", "SIZE", "CHANGED", "NOTE")
     for action, copies in (("delete", plan.delete), ("keep", plan.keep)):
         for copy in copies:
-            changed = moment_text(copy["ChangedAt"]) if copy["ChangedAt"] else ""
+            changed = format_stamp(copy["ChangedAt"]) if copy["ChangedAt"] else ""
             note = ("last copy: " if copy["Standing"] == disks.LAST_COPY else "") + copy["Reason"]
-            table.add_row(action, copy["Hostname"], copy["Volume"], copy["ID"], size_text(copy["Size"]), changed, note)
+            table.add_row(
+                action, copy["Hostname"], copy["Volume"], copy["ID"], format_size(copy["Size"]), changed, note
+            )
     return table
 
 
@@ -129,4 +131,4 @@ def release_reserve(client: Client, console: Console, node: str) -> None:
         if any(it.get("Full") for it in client.get(join_path("/nodes", node))["Description"].get("ShortDisks", ())):
             cause = f"{node} has no reserve left to release on its full disk"
         raise ClientError(f"nothing was freed: {cause}", remedy=f"see `swarm disk usage {node}`")
-    console.print(f"freed {size_text(freed)} on {node}")
+    console.print(f"freed {format_size(freed)} on {node}")

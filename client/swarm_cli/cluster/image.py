@@ -26,7 +26,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import FOREVER
 from swarm_client.resources import image_copies
 from swarm_client.resources.cluster import set_labels
-from swarm_client.rules.words import counted, size_text
+from swarm_client.rules.words import format_count, format_size
 
 ID = 12  # characters of an image's id that are shown
 
@@ -125,12 +125,14 @@ def images(found: list[dict[str, Any]]) -> TextTable:
 def push(client: Client, console: Console, image: str, nodes: list[str], source: str) -> None:
     """Start the distribution and wait for all hosts to finish. The command fails if any host fails."""
     reported = {}
-    for host, result in image_copies.push(client, image, source, nodes, FOREVER):
+    for host, result in image_copies.push_image(client, image, source, nodes, FOREVER):
         reported[host] = result
         console.print(f"{host}: {'has it' if result == image_copies.DONE else result}")
     failed = sorted(host for host, result in reported.items() if result != image_copies.DONE)
     if failed:
-        raise ClientError(f"{len(failed)} of {counted(len(reported), 'host')} did not get {image}: {', '.join(failed)}")
+        raise ClientError(
+            f"{len(failed)} of {format_count(len(reported), 'host')} did not get {image}: {', '.join(failed)}"
+        )
 
 
 def short(image: str) -> str:
@@ -138,4 +140,4 @@ def short(image: str) -> str:
 
 
 def size(amount: int) -> str:
-    return size_text(amount) if amount else ""
+    return format_size(amount) if amount else ""

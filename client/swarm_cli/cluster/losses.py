@@ -8,7 +8,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import predict_loss
 from swarm_client.rules.remedies import DISASTERS_PAGE
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 _STYLES = {"bad": "red", "warning": "yellow", "ok": ""}
 _LONGEST = 2000
@@ -25,20 +25,20 @@ def show_losses(client: Client, console: Console, hosts: list[str], as_json: boo
         return
     for one in report["Hosts"]:
         verb = "are" if "," in one["ID"] or one["Hostname"] == "all hosts" else "is"
-        console.print(f"If {one_line(one['Hostname'], _LONGEST)} {verb} lost:", style="bold")
+        console.print(f"If {to_one_line(one['Hostname'], _LONGEST)} {verb} lost:", style="bold")
         for finding in one["Findings"]:
-            severity, text, remedy = (one_line(finding[key], _LONGEST) for key in ("Severity", "Text", "Remedy"))
+            severity, text, remedy = (to_one_line(finding[key], _LONGEST) for key in ("Severity", "Text", "Remedy"))
             console.print(f"  {severity:8} {text}", style=_STYLES.get(severity))
             if remedy:
                 console.print(f"  {'':8} remedy: {remedy}")
         console.print()
-    console.print(f"{one_line(report['Summary'], _LONGEST)}.")
+    console.print(f"{to_one_line(report['Summary'], _LONGEST)}.")
     if report.get("NoOffsiteCopy"):
         console.print("The data has no off-site copy: see `swarm explain --lose all`.")
     if hosts and (commands := report["Hosts"][0].get("Commands")):
         console.print(f"After this loss, run (see {DISASTERS_PAGE}):")
         for command in commands:
-            console.print(f"  {one_line(command, _LONGEST)}")
+            console.print(f"  {to_one_line(command, _LONGEST)}")
     for node_id in _named_all(client) if hosts == [ALL] else ():
         console.print(f"For the host that is named all, run `swarm explain --lose {node_id}`.")
 

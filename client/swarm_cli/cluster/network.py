@@ -16,7 +16,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .encryption import of_this_host
 
@@ -149,7 +149,7 @@ def notes(member: Mapping[str, Any]) -> str:
     if member["Flaps"] >= 0.1:
         parts.append(f"wrongly accused lately ({member['Flaps']:.1f})")
     if member["Version"] < member["Newest"]:
-        parts.append(f"{counted(member['Newest'] - member['Version'], 'change')} missing here")
+        parts.append(f"{format_count(member['Newest'] - member['Version'], 'change')} missing here")
     return "; ".join(parts)
 
 
@@ -244,10 +244,11 @@ def matches(frontend: dict[str, Any], what: str) -> bool:
 
 def heading(report: dict[str, Any]) -> str:
     """Two lines: the balancer with its rule counts, then this host and the other hosts."""
-    counts = counted(report["rules"], "iptables rule")
+    counts = format_count(report["rules"], "iptables rule")
     if report["services"]:
         counts += (
-            f", {counted(report['services'], 'IPVS service')} with {counted(report['destinations'], 'destination')}"
+            f", {format_count(report['services'], 'IPVS service')} with "
+            f"{format_count(report['destinations'], 'destination')}"
         )
     others = sorted(address for node, address in report["hosts"].items() if node != report["node_id"])
     return (

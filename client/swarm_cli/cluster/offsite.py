@@ -24,7 +24,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
-from swarm_client.rules.words import moment_text
+from swarm_client.rules.words import format_stamp
 
 from .volume_text import age
 
@@ -175,7 +175,7 @@ def off(client: Client, console: Console, yes: bool) -> None:
     """Turn the off-site copy off, and delete the stored keys. Existing backups remain, and state backups stay on."""
     if repository := offsite.read_status(client).repository:
         ask_on_terminal(f"Stop copying to {repository}, and delete its keys from the cluster?", yes)
-        offsite.turn_off(client)
+        offsite.disable_copy(client)
     console.print(f"The off-site copy is off.{f' {repository} keeps its backups.' if repository else ''}")
 
 
@@ -194,9 +194,9 @@ def _show(console: Console, found: offsite.Status) -> None:
         last = copy.last
         if copy.state != "uncovered":
             made = copy.last_time or (last.time if last else "")
-            newest = f"{moment_text(made)} ({age(made)} old)" if made else "none"
+            newest = f"{format_stamp(made)} ({age(made)} old)" if made else "none"
             if last and last.time != made:
-                newest += f"; a restore uses the backup of {moment_text(last.time)}"
+                newest += f"; a restore uses the backup of {format_stamp(last.time)}"
             table.add_row(copy.title, copy.state, newest)
     console.print(table)
     if found.append_only:

@@ -7,7 +7,7 @@ from rich.console import Console
 from swarm_agent.model.levels import V0_7
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, is_error
-from swarm_client.rules.words import counted, headed
+from swarm_client.rules.words import format_count, prefix_name
 
 WARNING, ERROR = "warning", "error"
 
@@ -16,7 +16,7 @@ def show_problems(found: ProblemList, console: Console) -> None:
     """Print each problem with its reason."""
     lines = []
     for problem in found.problems:
-        lines.append(f"{ERROR if is_error(problem) else WARNING}: {headed(problem['name'], problem['text'])}")
+        lines.append(f"{ERROR if is_error(problem) else WARNING}: {prefix_name(problem['name'], problem['text'])}")
         lines += [f"  {problem['reason']}"] if problem["reason"] else []
     if found.unknown:
         lines.append(f"the cluster's problems are unknown: {found.unknown}")
@@ -31,6 +31,6 @@ def require_none(found: ProblemList, least: str) -> None:
     """Raise ClientError if there is a problem of this severity or worse, or if that is unknown."""
     count = sum(least == WARNING or is_error(problem) for problem in found.problems)
     if count:
-        raise ClientError(f"the cluster has {counted(count, 'problem')}")
+        raise ClientError(f"the cluster has {format_count(count, 'problem')}")
     if found.unknown:
         raise ClientError(f"the cluster's problems are unknown: {found.unknown}")

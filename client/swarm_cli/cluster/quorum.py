@@ -10,7 +10,7 @@ from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 PATH = "/swarm-agent/v1/quorum"
 ELECTION = 3.0  # seconds that the managers may need to replace a leader
@@ -35,7 +35,7 @@ def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:
         console.print(f"this host: {report['State']}")
         if report["Error"]:
             console.print(f"error: {split_code(report['Error'])[1]}")
-        console.print(f"a quorum needs {len(managers) // 2 + 1} of {counted(len(managers), 'manager')}:")
+        console.print(f"a quorum needs {len(managers) // 2 + 1} of {format_count(len(managers), 'manager')}:")
         for node in managers:
             own = " (this host)" if node["ID"] == report["NodeID"] else ""
             console.print(f"  {node['Hostname']} at {node['Addr']}{own}")

@@ -11,7 +11,7 @@ from swarm_client.operations import volume_recovery
 from swarm_client.operations.volume_recovery import LostVolume, Way
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.rules.remedies import DISASTERS_PAGE
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .console import ask_consent
 from .volume_text import await_tasks
@@ -60,7 +60,7 @@ def recover(
                 f"All later changes are lost. {lost} must be switched off: if it is only disconnected, "
                 "its tasks are still running."
             )
-        ask_consent(f"Recover {counted(len(possible), 'volume')}?", given=yes)
+        ask_consent(f"Recover {format_count(len(possible), 'volume')}?", given=yes)
     for entry in possible:
         try:
             volume_recovery.recover_volume(jobs, lost, entry)
@@ -72,7 +72,7 @@ def recover(
     if left := [name for name, obstacle in obstacles.items() if obstacle]:
         for entry in (it for it in plan if it.way is Way.EMPTY and not empty):
             console.print(_advise_empty(lost, entry))
-        count = f"{len(left)} of {counted(len(plan), 'volume')}"
+        count = f"{len(left)} of {format_count(len(plan), 'volume')}"
         raise ClientError(f"{count} not recovered: {', '.join(left)}", remedy=f"see {DISASTERS_PAGE}")
     done = "the volumes have new owners"
     if missing := [text for entry in plan for text in entry.missing_images]:

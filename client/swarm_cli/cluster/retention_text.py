@@ -7,7 +7,7 @@ import time
 from swarm_client.api.answers import Json
 from swarm_client.resources.backup_jobs import Outcome
 from swarm_client.rules.keep_rules import GRACE_DAYS, MAX_MANUAL, describe_keep
-from swarm_client.rules.words import counted, parse_stamp
+from swarm_client.rules.words import format_count, parse_stamp
 
 
 def describe_expiry(outcome: Outcome, found: Json) -> list[str]:
@@ -19,7 +19,7 @@ def describe_expiry(outcome: Outcome, found: Json) -> list[str]:
         ]
     lines = [f"Expired: {backup}" for backup in outcome.expired]
     if unnamed := outcome.expired_count - len(outcome.expired):
-        lines.append(f"Expired: {counted(unnamed, 'older backup')}")
+        lines.append(f"Expired: {format_count(unnamed, 'older backup')}")
     if not lines and not outcome.error:
         lines.append("No backup has expired.")
     stay = "It does not expire, because swarm.backup.keep is not set."

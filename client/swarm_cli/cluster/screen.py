@@ -18,7 +18,7 @@ from rich.text import Text
 
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.overview.activity import Activity, judge_activity
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 State = dict[str, Any]
 """The response of GET /swarm-agent/v1/ui/state."""
@@ -89,7 +89,7 @@ def head(state: State, error: str = "") -> list[Text]:
     """The cluster's summary sentence, with its host, service and task counts."""
     summary = state["summary"]
     sizes = ", ".join(
-        counted(len(found), word)
+        format_count(len(found), word)
         for word, found in (("host", state["nodes"]), ("service", state["services"]), ("task", present(state)))
     )
     line = Text.assemble(("● ", STYLES.get(summary["state"], "")), (summary["text"], "bold"), (f"   {sizes}", "dim"))
@@ -111,7 +111,7 @@ def problems(state: State, width: int = ALL, height: int = ALL) -> list[Text]:
             below = [Text(f"    {part}", "dim") for part in wrap(problem["reason"], width - 4)]
         left = len(found) - number
         if len(lines) + 1 + len(below) + (left > 1) > height:
-            more = f"… and {counted(left, 'more problem')}" if lines else counted(left, "problem")
+            more = f"… and {format_count(left, 'more problem')}" if lines else format_count(left, "problem")
             return [*lines, Text(f"  {more}", "dim")]
         lines += [line, *below]
     return lines
@@ -165,7 +165,7 @@ def hosts(state: State, width: int, height: int) -> list[Text]:
     found.sort(key=lambda host: host.style == "green")
     lines = grid(found, cell, least, width, height - 1)
     hidden = len(found) - len(lines) * max(1, width // least)
-    return [*lines, Text(f"  … and {counted(hidden, 'more host')}", "dim")]
+    return [*lines, Text(f"  … and {format_count(hidden, 'more host')}", "dim")]
 
 
 def with_names(host: HostColumn, width: int) -> Iterator[Text]:
@@ -242,7 +242,7 @@ def services(state: State, now: int, width: int = ALL, height: int = ALL) -> lis
         hidden = len(state["services"]) - len(found)
     rows = [[Text(name, "dim") for name in ("SERVICE", "TASKS", "IMAGE", "PORTS", "DEPLOYED")]]
     rows += [row(service, now) for service in found]
-    more = [Text(f"  … and {counted(hidden, 'more service')}", "dim")] if hidden > 0 else []
+    more = [Text(f"  … and {format_count(hidden, 'more service')}", "dim")] if hidden > 0 else []
     return [*table(rows, width), *more][: max(0, height)]
 
 

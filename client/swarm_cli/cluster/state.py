@@ -23,7 +23,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import ID
-from swarm_client.resources.volumes import path_of
+from swarm_client.resources.volumes import make_volume_path
 from swarm_client.rules import backup_choice
 
 from . import backup as volume_backups
@@ -92,7 +92,7 @@ def set_plan(
 
 def _read_repository(client: Client) -> str:
     """Return where the state backups go; "" if they are off."""
-    return str((client.optional(path_of(STATE, "backups")) or {}).get("Repository", ""))
+    return str((client.optional(make_volume_path(STATE, "backups")) or {}).get("Repository", ""))
 
 
 def off(client: Client, console: Console, yes: bool) -> None:

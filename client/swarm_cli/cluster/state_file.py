@@ -18,7 +18,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 VARIABLE = "SWARMCTL_PASSPHRASE"
 
@@ -120,7 +120,7 @@ def show(path: Path, head: ArchiveHead, saved: Store, console: Console) -> None:
     table.add_row("cluster", head.cluster_id)
     table.add_row("saved", f"{head.created} by {head.hostname}")
     table.add_row("log index", str(head.index))
-    table.add_row("holds", ", ".join(counted(count, kind) for kind, count in saved.counts().items() if count))
+    table.add_row("holds", ", ".join(format_count(count, kind) for kind, count in saved.counts().items() if count))
     if keys := _name_access_keys(saved):
         table.add_row("access keys", keys)
     console.print(table)

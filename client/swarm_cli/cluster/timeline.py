@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from swarm_cli.table import harmless
 from swarm_client.api.answers import Json
-from swarm_client.rules.words import moment_text
+from swarm_client.rules.words import format_stamp
 
 LONGEST_LINE = 500  # characters; `swarm logs` has the rest
 _INDENT = " " * 6
@@ -18,7 +18,7 @@ def format_timeline(entries: list[Json], notices: list[str]) -> str:
     remedies = {""}
     shown: dict[tuple[str, ...], str] = {}
     for entry in entries:
-        lines.append(f"  {moment_text(entry['Time'])}  {entry['Text']}")
+        lines.append(f"  {format_stamp(entry['Time'])}  {entry['Text']}")
         if entry["Remedy"] not in remedies:
             remedies.add(entry["Remedy"])
             lines.append(f"{_INDENT}advice: {entry['Remedy']}")

@@ -29,9 +29,9 @@ from swarm_client.api.polling import poll
 from swarm_client.operations import volume_changes
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import Jobs
-from swarm_client.resources.volumes import PATH, path_of
+from swarm_client.resources.volumes import PATH, make_volume_path
 from swarm_client.rules import backup_choice
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from . import local_archives, placeholders
 from .console import ask_consent, console_for
@@ -96,7 +96,7 @@ def _counted(pieces: Iterator[bytes]) -> Iterator[bytes]:
         size += len(piece)
         if time.monotonic() - shown_at >= 5:
             shown_at = time.monotonic()
-            print(f"copied {size_text(size)}", file=sys.stderr)
+            print(f"copied {format_size(size)}", file=sys.stderr)
         yield piece
 
 
@@ -136,7 +136,7 @@ def import_(
         raise ClientError(f"{error.cause}; volume {name} was not changed", remedy=error.remedy) from None
     unpacked = msgspec.convert(answer, Unpacked)
     done = volume_changes.await_arrival(client, _adopt(client, volume, host["ID"], unpacked.copy))
-    console.print(f"{name} on {done.hostname} holds {size_text(unpacked.size)}, which belong to user {unpacked.uid}")
+    console.print(f"{name} on {done.hostname} holds {format_size(unpacked.size)}, which belong to user {unpacked.uid}")
     if unpacked.former_uid not in (0, unpacked.uid) and not owner:
         console.print(f"Warning: the former data belonged to user {unpacked.former_uid}. See --owner.")
     try:
@@ -150,7 +150,7 @@ def _advise_undo(client: Client, before: VolumeInfo, imported: str) -> str:
     advice = "check that the files are at the top of the source, not in a subfolder"
     known = {"", imported, *(it.id for it in before.copies)}
     with contextlib.suppress(ClientError):
-        copies = msgspec.convert(client.get(path_of(before.name)), VolumeInfo).copies
+        copies = msgspec.convert(client.get(make_volume_path(before.name)), VolumeInfo).copies
         if former := next((it for it in copies if it.id not in known), None):
             command = f"swarm volume adopt {before.name} {former.hostname} --copy {former.id} --force"
             return f"{advice}; to return to the former data, run: {command}"
@@ -208,7 +208,7 @@ def _adopt(client: Client, volume: VolumeInfo, node_id: str, copy: str) -> volum
     """The leader knows the copy after the host's next report."""
     for _waited in poll(polling.PATIENCE):
         try:
-            return volume_changes.adopt(
+            return volume_changes.adopt_volume(
                 client, volume.name, node_id, copy=copy, force=True, generation=volume.generation
             )
         except ClientError as error:
@@ -220,7 +220,7 @@ def _adopt(client: Client, volume: VolumeInfo, node_id: str, copy: str) -> volum
 
 
 def _download(client: Client, name: str, **query: str) -> Iterator[bytes]:
-    volume = msgspec.convert(client.get(path_of(name)), VolumeInfo)
+    volume = msgspec.convert(client.get(make_volume_path(name)), VolumeInfo)
     if volume.state != VolumeState.READY:
         raise ClientError(volume.problem or f"volume {name} is {volume.state}; try again when it is ready")
     path = _archive(volume.node_id, name)
@@ -258,7 +258,7 @@ def dump(client: Client, name: str, snapshot: str) -> None:
     _require_level(client)
     temporary = f"{name[:200]}-dump-{secrets.token_hex(3)}"
     jobs = Jobs(client, tell=_aside().print)
-    jobs.refresh(name)
+    jobs.refresh_backups(name)
     snapshot = backup_lists.resolve_time(jobs, name, snapshot)
     chosen = jobs.plan_restore(name, {"Snapshot": snapshot, "To": temporary}).snapshot
     if not chosen.dump:
@@ -273,7 +273,7 @@ def dump(client: Client, name: str, snapshot: str) -> None:
                 local_archives.write(local_archives.PIPE, iter(partial(file.read, PIECE), b""))
     finally:
         with contextlib.suppress(ClientError):
-            if (client.get(path_of(name, "backups")).get("Job") or {}).get("To") == temporary:
-                client.delete(path_of(name, "backups"))
+            if (client.get(make_volume_path(name, "backups")).get("Job") or {}).get("To") == temporary:
+                client.delete(make_volume_path(name, "backups"))
         with contextlib.suppress(ClientError):  # it may not exist yet
-            client.delete(path_of(temporary))
+            client.delete(make_volume_path(temporary))

@@ -14,8 +14,8 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations import volume_proof
 from swarm_client.resources.backup_jobs import ID, Jobs
-from swarm_client.resources.volumes import path_of
-from swarm_client.rules.words import moment_text
+from swarm_client.resources.volumes import make_volume_path
+from swarm_client.rules.words import format_stamp
 
 
 def add_commands(actions: Commands) -> None:
@@ -37,7 +37,7 @@ def verify(client: Client, console: Console, name: str, node: str, last: bool, c
     The proof continues if you interrupt this command.
     """
     if cancel:
-        client.delete(path_of(name, "proof"))
+        client.delete(make_volume_path(name, "proof"))
         console.print(f"{name}: cancelled")
         return
     steps = Console(quiet=True) if as_json else console
@@ -56,16 +56,16 @@ def _prove(client: Client, console: Console, name: str, node: str) -> ProofOutco
 
 
 def _last(client: Client, console: Console, name: str) -> ProofOutcome:
-    health = msgspec.convert(client.get(path_of(name, "proof")), ProofHealth)
+    health = msgspec.convert(client.get(make_volume_path(name, "proof")), ProofHealth)
     outcome = health.failure or health.proven or health.last
-    console.print(f"Next proof: {moment_text(health.next_at) if health.next_at else 'only on demand'}")
+    console.print(f"Next proof: {format_stamp(health.next_at) if health.next_at else 'only on demand'}")
     if health.state == "overdue":
         console.print(f"Warning: {health.problem}")
     if outcome is None:
         raise ClientError(
             f"no backup of {name} has passed a proof (restore test)", remedy=f"run swarm volume verify {name}"
         )
-    console.print(f"Last proof: {moment_text(outcome.ended_at)}")
+    console.print(f"Last proof: {format_stamp(outcome.ended_at)}")
     return outcome
 
 

@@ -30,8 +30,8 @@ from swarm_client.api.client import Client
 from swarm_client.operations import volume_changes
 from swarm_client.operations.volume_changes import Move, Volume, await_arrival, await_group
 from swarm_client.resources.cluster import set_labels
-from swarm_client.resources.volumes import PATH, path_of
-from swarm_client.rules.words import moment_text, size_text
+from swarm_client.resources.volumes import PATH, make_volume_path
+from swarm_client.rules.words import format_size, format_stamp
 
 from . import backup, backup_files, transfer, verify, volume_safety
 from .volume_text import await_tasks, place
@@ -117,7 +117,7 @@ def ls(client: Client, console: Console, as_json: bool) -> None:
 
 
 def inspect(client: Client, console: Console, name: str, as_json: bool) -> None:
-    answer = client.get(path_of(name))
+    answer = client.get(make_volume_path(name))
     if as_json:
         console.print(json.dumps(answer, indent=2, ensure_ascii=False))
         return
@@ -159,11 +159,11 @@ def _copies(volume: VolumeInfo) -> TextTable:
 
 
 def _size(size: int) -> str:
-    return size_text(size) if size >= 0 else ""
+    return format_size(size) if size >= 0 else ""
 
 
 def _time(text: str) -> str:
-    return moment_text(text) if text else ""
+    return format_stamp(text) if text else ""
 
 
 def _state(volume: VolumeInfo) -> str:
@@ -171,7 +171,7 @@ def _state(volume: VolumeInfo) -> str:
 
 
 def _progress(move: MoveInfo | Move) -> str:
-    amount = f" {size_text(move.copied)} of {size_text(move.size)}" if move.phase == MovePhase.COPY else ""
+    amount = f" {format_size(move.copied)} of {format_size(move.size)}" if move.phase == MovePhase.COPY else ""
     if move.expected_stop:
         amount += f"; the last copy should take {duration_text(move.expected_stop)}"
     return _PHASES.get(move.phase, move.phase) + amount
@@ -231,7 +231,7 @@ def adopt(
     """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
     owner has left and joined again, to accept a changed disk, or to go back to an old copy.
     No data is deleted. The command returns when the tasks run."""
-    adopted = volume_changes.adopt(client, name, node, copy=copy, empty=empty, force=force, allow_mix=allow_mix)
+    adopted = volume_changes.adopt_volume(client, name, node, copy=copy, empty=empty, force=force, allow_mix=allow_mix)
     done = f"volume {name} is on {await_arrival(client, adopted).hostname}"
     console.print(done)
     await_tasks(client, console, [name], done)
@@ -241,7 +241,7 @@ def rm(client: Client, console: Console, names: list[str], yes: bool) -> None:
     """Delete volumes with their data and the old copies of their moves. Backups and other copies stay."""
     ask_on_terminal(f"Delete {', '.join(names)} with all data? Only a backup can bring it back.", yes)
     for name in names:
-        backups = client.optional(f"{path_of(name)}/backups") or {}
+        backups = client.optional(f"{make_volume_path(name)}/backups") or {}
         _remove(client, name, None)
         console.print(f"volume {name} is deleted")
         for copy in backups.get("Copies", ()):
@@ -256,7 +256,7 @@ def release(client: Client, console: Console, names: list[str]) -> None:
 
 
 def _remove(client: Client, name: str, keep_data: int | None) -> None:
-    client.delete(path_of(name), keep_data=keep_data)
+    client.delete(make_volume_path(name), keep_data=keep_data)
     volume_changes.await_removal(client, name, polling.PATIENCE)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from swarm_agent.model.volume.volume_api import VolumeInfo
 from swarm_client.resources.backup_jobs import ID
-from swarm_client.rules.words import moment_text
+from swarm_client.rules.words import format_stamp
 
 from .volume_text import age
 
@@ -28,7 +28,7 @@ def problems(volume: VolumeInfo) -> list[str]:
 def details(volume: VolumeInfo) -> list[tuple[str, str]]:
     """Titles and texts. An empty text is not shown."""
     proof, offsite = volume.proof, volume.offsite
-    proven = f"{proof.backup[:ID]}, at {moment_text(proof.proven_at)}" if proof and proof.proven_at else ""
+    proven = f"{proof.backup[:ID]}, at {format_stamp(proof.proven_at)}" if proof and proof.proven_at else ""
     return [
         ("Proven", _proven(volume)),
         ("Proven backup", proven),

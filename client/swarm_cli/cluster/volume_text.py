@@ -10,16 +10,16 @@ from rich.console import Console
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.operations import volume_changes
-from swarm_client.rules.words import age_text, parse_stamp, size_text
+from swarm_client.rules.words import format_age, format_size, parse_stamp
 
 
 def age(stamp: str) -> str:
-    return age_text(time.time() - parse_stamp(stamp))
+    return format_age(time.time() - parse_stamp(stamp))
 
 
 def place(copy: Json) -> str:
     """Where a copy of a repository in the cluster is."""
-    return f"{copy.get('Hostname')}:{copy.get('Path')} ({size_text(copy['Size'])})"
+    return f"{copy.get('Hostname')}:{copy.get('Path')} ({format_size(copy['Size'])})"
 
 
 def await_tasks(client: Client, console: Console, names: Collection[str], done: str) -> None:

@@ -22,7 +22,7 @@ from swarm_client.operations import availability, readiness, volume_changes
 from swarm_client.resources.cluster import named_node, node_summary, update_spec
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport.endpoint import Endpoint
-from swarm_client.transport.manager import PATIENCE, connect
+from swarm_client.transport.manager import PATIENCE, connect_manager
 from swarm_client.transport.target import Target
 from swarm_client.transport.tunnel import Tunnel
 
@@ -126,7 +126,9 @@ def _manager(operation: Operation, servers: list[Server]) -> Iterator[Client]:
     urls = dict.fromkeys([*(url for url in operation.cluster.managers if url in options), *options])
     with contextlib.ExitStack() as stack:
         try:
-            manager = stack.enter_context(connect(Target(tuple(map(Endpoint, urls)), operation.cluster, options)))
+            manager = stack.enter_context(
+                connect_manager(Target(tuple(map(Endpoint, urls)), operation.cluster, options))
+            )
         except ClientError as error:
             raise NeedsPlaybook(str(error).partition("\n")[0]) from None
         operation.output.warn(manager.skipped)
@@ -157,7 +159,7 @@ def _own_id(operation: Operation, server: Server) -> str:
     if server.name not in operation.reached:
         return ""
     try:
-        with Tunnel(f"ssh://{server}", SOCKET, [*operation.logins.options, *server.ssh_options]).opened(PATIENCE) as it:
+        with Tunnel(f"ssh://{server}", SOCKET, [*operation.logins.options, *server.ssh_options]).open(PATIENCE) as it:
             return str(Client(it.path).get("/info")["Swarm"].get("NodeID") or "")
     except ClientError as error:
         raise NeedsPlaybook(f"cannot ask {server.name} for its node: {error}") from None
@@ -169,7 +171,7 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
     node = client.get(f"/nodes/{node_id}")
     hostname, restarting = (
         node_summary(node)["hostname"] or node_id,
-        availability.restarting_volumes(client, node, wanted),
+        availability.list_restarting_volumes(client, node, wanted),
     )
     with _step(operation, "Set the availability", warnings):
         if wanted == "drain":
@@ -180,7 +182,7 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
     checks = {"nodes": [] if is_drain else [node_id], "managers": False, "services": is_drain, "drained_slots": True}
 
     def is_healthy() -> tuple[bool, list[str]]:
-        healthy, (_count, problems) = readiness.look(client, checks)
+        healthy, (_count, problems) = readiness.check_health(client, checks)
         return healthy, problems
 
     advice = f"\n{hostname} is active, and gets tasks as soon as it is ready."

@@ -137,14 +137,16 @@ def refuse_opening(operation: Operation, servers: list[Server]) -> None:
 def _cluster_to_set_up(options: argparse.Namespace, has_servers: bool) -> Cluster:
     if options.host or options.context:
         raise ClientError("`swarm init` takes servers as arguments, and a name with --cluster; not --host or --context")
-    cluster = clusters.load(options.cluster or os.environ.get("SWARM_CLUSTER") or clusters.current() or DEFAULT_NAME)
+    cluster = clusters.load_cluster(
+        options.cluster or os.environ.get("SWARM_CLUSTER") or clusters.read_current_name() or DEFAULT_NAME
+    )
     return chosen(options) if cluster.managers and not has_servers else cluster
 
 
 def check_router_address(address: str, no_router: bool, cluster: Cluster) -> None:
     """Raises ClientError if --router-address is wrong, or would have no effect."""
     try:
-        router_vrrp.parse(address)
+        router_vrrp.parse_address(address)
     except ValueError as error:
         raise ClientError(f"--router-address: {error}") from None
     if no_router:
@@ -237,7 +239,7 @@ def enter(
         servers.append(replace(server, name=name, user=str(variables.get("ansible_user", server.user))))
         named.append(servers[-1])
     if new:
-        clusters.write(operation.cluster.inventory, text)
+        clusters.write_file(operation.cluster.inventory, text)
     return servers, named
 
 

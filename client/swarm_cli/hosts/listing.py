@@ -7,7 +7,7 @@ from typing import Any
 
 from swarm_cli.output import Output
 from swarm_client.api.client import Client
-from swarm_client.operations.absence import has_begun, reboot_text
+from swarm_client.operations.absence import format_reboot_state, has_begun
 from swarm_client.resources.cluster import namesake_warnings, node_summary
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport import clusters
@@ -30,7 +30,7 @@ def list_hosts(form: str, client: Client, output: Output) -> None:
 
 def list_clusters(form: str, output: Output) -> None:
     """List the clusters that this machine remembers. A star marks the current one."""
-    known, current = [clusters.load(name) for name in clusters.names()], clusters.current()
+    known, current = [clusters.load_cluster(name) for name in clusters.list_names()], clusters.read_current_name()
     if form == "json":
         output.json([dict(vars(it), inventory=str(it.inventory.resolve()), current=it.name == current) for it in known])
         return
@@ -58,7 +58,7 @@ def _node_row(node: dict[str, Any]) -> tuple[str, ...]:
         "yes" if node["labels"].get(ROUTER_LABEL) == "true" else "no",
         node["agent"] or "-",
         node["engine"],
-        reboot_text(node),
+        format_reboot_state(node),
     )
 
 

@@ -8,7 +8,7 @@ from swarm_agent import __version__
 from swarm_cli.output import Output
 from swarm_cli.questions import ask_on_terminal
 from swarm_client.api.errors import ClientError
-from swarm_client.rules.hosts import manager_warning
+from swarm_client.rules.hosts import check_manager_count
 from swarm_client.transport import clusters
 
 from . import inventory
@@ -37,7 +37,7 @@ def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argpa
         [target] = (facts["target_node"] for facts in report.facts.values() if "target_node" in facts)
         operation.remember([server for server in servers if server.name != target["host"]])
         show_nodes(report.nodes, output)
-        output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
+        output.warn(filter(None, [check_manager_count(sum(it["role"] == "manager" for it in report.nodes))]))
         output.warn(
             f"{it['name']} has {it['running']} of {it['desired']} tasks running; see `swarm explain {it['name']}`"
             for it in report.services
@@ -103,6 +103,6 @@ def strike(operation: Operation, name: str) -> None:
     """Remove a host from the inventory. Raises ClientError."""
     path = operation.cluster.inventory
     try:
-        clusters.write(path, inventory.without_host(operation.text(), name))
+        clusters.write_file(path, inventory.without_host(operation.text(), name))
     except ValueError as error:
         raise ClientError(f"cannot edit {path}: {error}. Remove {name} there, or it will be added again.") from None

@@ -42,13 +42,13 @@ def chosen(options: argparse.Namespace) -> Cluster:
         raise ClientError(
             f"this command is for administrators only, and {target.endpoints[0].url} is a login for access keys"
         )
-    if not clusters.names():
+    if not clusters.list_names():
         raise ClientError(
             "this machine remembers no cluster. Create one with `swarm init`, or see `swarm cluster add`."
         )
     raise ClientError(
         f"this command needs a cluster's inventory, but --host, SWARM_HOST, DOCKER_HOST or the Docker context selects "
-        f"{target.endpoints[0].url}.\nChoose one of these with --cluster: {', '.join(clusters.names())}"
+        f"{target.endpoints[0].url}.\nChoose one of these with --cluster: {', '.join(clusters.list_names())}"
     )
 
 
@@ -142,7 +142,7 @@ class Operation:
     def remember(self, servers: Sequence[Server]) -> None:
         """Tell the other verbs where the managers are."""
         managers = sorted((it for it in servers if it.is_manager), key=lambda it: it.name in self._down)
-        clusters.remember(self.cluster, (f"ssh://{manager}" for manager in managers))
+        clusters.store_managers(self.cluster, (f"ssh://{manager}" for manager in managers))
         if any(manager.ssh_options for manager in managers):
             self.output.warn(["`swarm deploy` ignores the inventory's ssh keys and options; use ~/.ssh/config"])
 

@@ -11,7 +11,7 @@ from swarm_agent.model.backup.backups import CLUSTER
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.quorum_plan import FORGET, RESUME
-from swarm_client.rules.hosts import manager_warning
+from swarm_client.rules.hosts import check_manager_count
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.transport import clusters
 
@@ -70,7 +70,7 @@ def recover(
             plan = fact(report, "quorum_plan")
             show_nodes(report.nodes, output)
             show_done(fact(report, "recovery_done"), output)
-            output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
+            output.warn(filter(None, [check_manager_count(sum(it["role"] == "manager" for it in report.nodes))]))
             if sum(it["role"] == "manager" for it in report.nodes) == 1:
                 output.warn(["one manager is left. If it is lost too, only a state backup can bring the cluster back"])
             plan["lost_hosts"] = _still_lost(plan, servers, report.nodes)
@@ -106,7 +106,7 @@ def _list_as_manager(operation: Operation, server: Server) -> None:
     joining.grant_access(operation, [dataclasses.replace(server, is_manager=True)])
     path = operation.cluster.inventory
     try:
-        clusters.write(path, inventory.moved(operation.text(), server.name, "workers", "managers"))
+        clusters.write_file(path, inventory.moved(operation.text(), server.name, "workers", "managers"))
     except ValueError as error:
         raise ClientError(
             f"cannot edit {path}: {error}. Move {server.name} to the group managers, and run the same command again."
@@ -128,7 +128,7 @@ def _key_inventory(operation: Operation, key: str) -> list[Path]:
     """A private file, because Ansible gets extra variables on its command line."""
     path = operation.folder / "unlock.json"
     hosts = {name: {"swarm_unlock_key": key} for name in operation.reached}
-    clusters.write(path, json.dumps({"all": {"hosts": hosts}}))
+    clusters.write_file(path, json.dumps({"all": {"hosts": hosts}}))
     return [path]
 
 
@@ -136,7 +136,7 @@ def _remember(operation: Operation, servers: list[Server], acting: str) -> None:
     """The acting manager comes first, also if the inventory lists it as a worker."""
     kept = [it for it in servers if it.name == acting or (it.is_manager and it.name in operation.reached)]
     kept.sort(key=lambda server: server.name != acting)
-    clusters.remember(operation.cluster, (f"ssh://{server}" for server in kept))
+    clusters.store_managers(operation.cluster, (f"ssh://{server}" for server in kept))
 
 
 def _still_lost(plan: Result, servers: list[Server], nodes: list[Result]) -> list[str]:

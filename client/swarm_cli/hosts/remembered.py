@@ -15,8 +15,8 @@ from .operation import locked, operate
 
 def use(name: str, output: Output) -> None:
     """Choose the cluster that commands act on, unless an option, a variable or a Docker context names another."""
-    clusters.find(clusters.load(name).name)
-    clusters.use(name)
+    clusters.find_cluster(clusters.load_cluster(name).name)
+    clusters.set_current_cluster(name)
     output.line(f"The current cluster is now {name}.")
     try:
         target = find_target(None, None, None)
@@ -40,7 +40,7 @@ def add(name: str, file: str, output: Output) -> None:
 
     No host changes. The inventory stays where it is, and `swarm host add` and `swarm host rm` edit it there.
     """
-    cluster, path = clusters.load(name), Path(file).resolve()
+    cluster, path = clusters.load_cluster(name), Path(file).resolve()
     if not path.is_file():
         raise ClientError(f"{file} is not a file")
     if cluster.inventory.exists() and not cluster.inventory.samefile(path):
@@ -56,11 +56,13 @@ def add(name: str, file: str, output: Output) -> None:
 
 def forget(name: str, output: Output) -> None:
     """Forget a cluster on this machine. It keeps running, and its inventory is kept in another folder."""
-    cluster = clusters.load(name)
-    if name not in clusters.names():
+    cluster = clusters.load_cluster(name)
+    if name not in clusters.list_names():
         raise ClientError(f"there is no cluster {name}; `swarm cluster ls` lists them")
     with locked(cluster):
-        if clusters.current() == name:
-            clusters.use("")
-        kept = cluster.inventory.parent.replace(tempfile.mkdtemp(prefix=f"forgotten-{name}-", dir=clusters.home()))
+        if clusters.read_current_name() == name:
+            clusters.set_current_cluster("")
+        kept = cluster.inventory.parent.replace(
+            tempfile.mkdtemp(prefix=f"forgotten-{name}-", dir=clusters.find_config_folder())
+        )
     output.line(f"Forgot the cluster {name}. Its inventory is {(kept / cluster.inventory.name).resolve()}")

@@ -65,7 +65,7 @@ def replace(name: str, address: str | None, options: argparse.Namespace, output:
         if options.dry_run:
             return
 
-        clusters.write(marker, "\n".join({*_noted(marker), *was["lost"]}))
+        clusters.write_file(marker, "\n".join({*_noted(marker), *was["lost"]}))
         if key:
             host_keys.trust(new, key)
             _log_in(operation, new, old, servers, draft)
@@ -210,7 +210,7 @@ def _enter(
         raise ClientError(
             f"cannot edit {path}: {error}. Add {new} to the group {new.group} yourself, and run the same command again."
         ) from None
-    clusters.write(path, text)
+    clusters.write_file(path, text)
     servers = operation.servers()
     [entered] = (server for server in servers if server.name == name)
     if (entered.address, entered.port) != (new.address, new.port):

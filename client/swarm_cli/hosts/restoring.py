@@ -166,8 +166,8 @@ def _cluster_for(typed: list[Server], options: argparse.Namespace) -> Cluster:
     if options.host or options.context:
         raise ClientError("`swarm restore` takes servers as arguments, and a name with --cluster")
     named = options.cluster or os.environ.get("SWARM_CLUSTER")
-    names = [named] if named else [clusters.current() or joining.DEFAULT_NAME, SECOND_NAME]
-    candidates = [clusters.load(name) for name in names]
+    names = [named] if named else [clusters.read_current_name() or joining.DEFAULT_NAME, SECOND_NAME]
+    candidates = [clusters.load_cluster(name) for name in names]
     same = [cluster for cluster in candidates if _addresses_in(cluster) == {server.address for server in typed}]
     free = [cluster for cluster in candidates if not cluster.inventory.exists()]
     if not same and not free:
@@ -207,7 +207,7 @@ def _write_variables(operation: Operation, variables: Result) -> None:
         if name not in text:
             text = text.replace(anchor, f"    {name}: {value}  # as in the restored state\n{anchor}", 1)
     if text != before:
-        clusters.write(operation.cluster.inventory, text)
+        clusters.write_file(operation.cluster.inventory, text)
 
 
 # --- the plan and the result -----------------------------------------------------------------------------------------
@@ -244,7 +244,7 @@ def _conclude(cluster: Cluster, done: Result, is_trial: bool, output: Output) ->
     output.line(f"Its inventory is {cluster.inventory}")
     if is_trial:
         output.line(f"Reach it with --cluster {cluster.name}. To keep it, run this command again without --trial.")
-    elif (former := clusters.current()) != cluster.name:
+    elif (former := clusters.read_current_name()) != cluster.name:
         remembered.use(cluster.name, output)
         if former:
             output.line(f"If {former} is the lost cluster, remove it from this machine: swarm cluster forget {former}")

@@ -105,7 +105,7 @@ def carry(
     with contextlib.closing(stream), _raw(resize) if terminal else contextlib.nullcontext():
         threading.Thread(target=_send_input, args=(stream.sock, unread), daemon=True).start()
         try:
-            frames = stream.frames(terminal)
+            frames = stream.read_frames(terminal)
             if has_failed is not None and not terminal:
                 frames = _divert_start_error(frames, has_failed)
             for number, data in spooled(frames) if stat.S_ISFIFO(os.fstat(1).st_mode) else frames:

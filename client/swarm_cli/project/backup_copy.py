@@ -15,7 +15,7 @@ from swarm_client.api.polling import Tell
 from swarm_client.operations import backup_reads
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import Backup, Jobs
-from swarm_client.resources.volumes import path_of
+from swarm_client.resources.volumes import make_volume_path
 
 
 def choose_backups(jobs: Jobs, service: Json, slot: int, term: str) -> dict[str, Backup]:
@@ -25,7 +25,7 @@ def choose_backups(jobs: Jobs, service: Json, slot: int, term: str) -> dict[str,
     spec = service["Spec"]
     mounts = local_mounts(msgspec.convert(spec["TaskTemplate"], TaskSpec))
     names = sorted({name_of(mount, spec["Name"], slot) for mount in mounts} - {""})
-    saved = [name for name in names if (jobs.client.find(path_of(name, "backups")) or {}).get("Repository")]
+    saved = [name for name in names if (jobs.client.find(make_volume_path(name, "backups")) or {}).get("Repository")]
     if not saved:
         raise ClientError(
             f"replica {slot} of {spec['Name']} has no volume with backups", remedy="see `swarm volume ls`"

@@ -12,7 +12,7 @@ from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.desired import Options
 from swarm_client.deploy.rollout.applying import Applier
-from swarm_client.deploy.rollout.lock import locked, this_user
+from swarm_client.deploy.rollout.lock import hold_lock, identify_user
 from swarm_client.deploy.rollout.rolling import Rollout
 from swarm_client.deploy.run import Outcome
 from swarm_client.resources.history import Recorder
@@ -28,7 +28,7 @@ class Changing:
         self._output, self._options = session.output, Options(timeout=session.options.timeout)
         self._access, self.outcome = Access(stack.client, False, self._options.timeout), Outcome()
         session.callback(self._output.warn, self.outcome.warnings)
-        held = locked(
+        held = hold_lock(
             stack.client, stack.name, self._options.timeout, lambda it: self._output.heading(f"Waiting: {it}")
         )
         self._lock = session.enter_context(held) if lock else None
@@ -38,8 +38,8 @@ class Changing:
     def check_writes(self, plan: Plan, drop_writes: bool) -> list[str]:
         """The refusals for what tasks have written to their content. With the user's consent they are warnings."""
         if drop_writes:
-            self._output.warn(writes.losses(self.state, plan))
-        return [] if drop_writes else writes.refusals(self.state, plan)
+            self._output.warn(writes.describe_losses(self.state, plan))
+        return [] if drop_writes else writes.find_refusals(self.state, plan)
 
     def services(self, logins: bool = False) -> Services:
         """With `logins`, the services get the user's registry credentials."""
@@ -51,7 +51,7 @@ class Changing:
 
     def send(self, change: Change) -> None:
         """Make one change without waiting for its tasks. Raises ClientError."""
-        self._applier(logins=False).apply(change)
+        self._applier(logins=False).apply_change(change)
 
     def apply(self, plan: Plan, logins: bool = False) -> None:
         """Raises ClientError."""
@@ -69,8 +69,8 @@ class Changing:
     @contextlib.contextmanager
     def recorded(self, success: str, **origin: object) -> Iterator[None]:
         """Make the block an entry of the history."""
-        origin = {"User": this_user(), **origin}
+        origin = {"User": identify_user(), **origin}
         recorder = Recorder(self._access.client, self.state.stack, origin, self.outcome.warnings, self.state.history)
-        with recorder.ending(success):
+        with recorder.record_result(success):
             recorder.begin()
             yield

@@ -12,7 +12,7 @@ from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
-from swarm_client.compose.builds import image_of
+from swarm_client.compose.builds import choose_image_name
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import KINDS
 
@@ -49,8 +49,8 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
     for name in (it for it in options.services if it not in services):
         raise ClientError(f"the project has no active service {name}; it has {', '.join(services)}")
     services = {name: services[name] for name in options.services or services}
-    document = {"name": "", **project.document.plain()} | {"name": project.name}
-    document["services"] = {name: _without_empty(node.plain()) for name, node in services.items()}
+    document = {"name": "", **project.document.to_plain()} | {"name": project.name}
+    document["services"] = {name: _without_empty(node.to_plain()) for name, node in services.items()}
     for arguments in (it.get("build", {}).get("args") or {} for it in document["services"].values()):
         arguments.update({key: project.request.variables.get(key) for key, text in arguments.items() if text is None})
     for entry in (it for kind in KINDS[1:] for it in (document.get(kind) or {}).values() if it):
@@ -58,7 +58,7 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
             entry.update(name=entry["external"], external=True)
     document = {key: value for key, value in _escaped(_without_empty(document)).items() if key != "include"}
     if options.listed:
-        images = (image_of(name, node, project) for name, node in services.items())
+        images = (choose_image_name(name, node, project) for name, node in services.items())
         names = list(dict.fromkeys(images if options.listed == "images" else document.get(options.listed, ())))
         (output.json if options.form == "json" else output.diff)(names)
     elif options.form == "json" and not options.quiet:

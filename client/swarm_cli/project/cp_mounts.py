@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.data.project_folders import CONTENT
-from swarm_client.deploy.state import mounts_in
+from swarm_client.deploy.state import list_mounts
 from swarm_client.resources.patch import read
 
 _TMPFS, _FILE = "tmpfs", "secret or config"
@@ -56,7 +56,7 @@ def _absolute(path: str, folder: str = "/") -> PurePosixPath:
 
 def _mounts_of(task: Json) -> Mounts:
     mounts = dict.fromkeys(_OF_THE_SYSTEM, _TMPFS)
-    for mount in mounts_in({"TaskTemplate": task["Spec"]}):
+    for mount in list_mounts({"TaskTemplate": task["Spec"]}):
         mounts[_absolute(mount["Target"])] = mount.get("Type", "")
     for key, folder in (("Secrets", "/run/secrets"), ("Configs", "/")):
         for entry in read(task, f"Spec.ContainerSpec.{key}") or ():

@@ -13,23 +13,23 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.compose.nodes import Findings
 from swarm_client.deploy.changes import Plan
-from swarm_client.deploy.data.backup_plans import described
+from swarm_client.deploy.data.backup_plans import describe_backup
 from swarm_client.deploy.desired import Desired, Options
-from swarm_client.deploy.plan.selection import narrowed
+from swarm_client.deploy.plan.selection import select_services
 from swarm_client.deploy.progress import Status
 from swarm_client.deploy.run import Deployment, Outcome
 from swarm_client.project.building import Building
 from swarm_client.project.loss_news import LossNews
 from swarm_client.project.plan_text import (
-    address_lines,
     describe_builds,
-    folder_lines,
-    origin_lines,
-    plan_lines,
-    unread_lines,
+    format_addresses,
+    format_kept_folders,
+    format_origin,
+    format_plan,
+    format_unread_images,
 )
-from swarm_client.project.preparing import translate_project
-from swarm_client.resources.repositories import limited_to
+from swarm_client.project.preparing import prepare_project
+from swarm_client.resources.repositories import limit_origin
 from swarm_client.transport.manager import Manager
 
 from .files import read_with_stored
@@ -103,28 +103,28 @@ def deploy(session: Session, options: argparse.Namespace, output: Output) -> Non
 
 def _deploy(session: Session, options: argparse.Namespace, output: Output, report: Report, building: Building) -> None:
     desired, origin = _read(session, building)
-    desired = narrowed(desired, options.services, options.no_deps, options.prune)
+    desired = select_services(desired, options.services, options.no_deps, options.prune)
     report.stack, report.commit = desired.name, origin["Commit"]
-    recorded = limited_to(origin, desired.named)
+    recorded = limit_origin(origin, desired.named)
     deployment = Deployment(session.client, desired, building.start(desired, _options(options, recorded)))
     outcome = report.outcome = deployment.outcome
     losses = LossNews(session.client, desired.name, outcome.warnings)
     terminal = _Terminal(output, session.manager, desired, building, origin, outcome, losses)
     try:
         if options.dry_run:
-            terminal.show_plan(deployment.preview())
-            output.diff(unread_lines(outcome.plan.unread))
+            terminal.print_plan(deployment.preview())
+            output.diff(format_unread_images(outcome.plan.unread))
             return
         deployment.run(terminal, output.line)
     finally:
         report.planned = terminal.plans[0].changes if terminal.plans else []
         for backup in outcome.backups:  # also after a failed migration
-            output.line(f"Made {described(backup)} before {backup['Before']}.")
+            output.line(f"Made {describe_backup(backup)} before {backup['Before']}.")
         output.warn(outcome.warnings)
     running = f"runs {', '.join(desired.named)}" if desired.named else "is running"
     output.heading(f"Stack {desired.name} {running}")
     if outcome.addresses or outcome.urls or not desired.named:  # the other services may have ports
-        output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
+        output.diff(format_addresses(outcome.addresses, outcome.urls, desired.name))
     if news := losses.read_news(may_explain=not session.manager.uses_key):
         output.line(news)
     output.warn(outcome.warnings)
@@ -134,7 +134,7 @@ def _read(session: Session, building: Building) -> tuple[Desired, Json]:
     findings = Findings()
     try:
         project = read_with_stored(session, findings)
-        return translate_project(session.client, project, building)
+        return prepare_project(session.client, project, building)
     finally:
         session.output.warn(findings.warnings)
 
@@ -172,27 +172,27 @@ class _Terminal:
     losses: LossNews
     plans: list[Plan] = field(default_factory=list)
 
-    def waiting(self, holder: str) -> None:
+    def show_lock_holder(self, holder: str) -> None:
         self.output.heading(f"Waiting: {holder}")
 
-    def planned(self, plan: Plan) -> None:
-        self.show_plan(plan)
+    def show_plan(self, plan: Plan) -> None:
+        self.print_plan(plan)
         self.losses.note_plan(plan, self.outcome.is_first)
 
-    def show_plan(self, plan: Plan) -> None:
+    def print_plan(self, plan: Plan) -> None:
         """Print the first plan, and of a later one what the images have decided."""
         self.output.warn(self.outcome.warnings)
         if not self.plans:
             self.output.heading(f"Stack {self.desired.name} on {self.manager}")
-            self.output.diff([*origin_lines(self.origin), *plan_lines(plan)])
+            self.output.diff([*format_origin(self.origin), *format_plan(plan)])
         else:
             self.output.diff(describe_builds(self.plans[-1], plan))
         told = [entry for earlier in self.plans for entry in earlier.kept_folders]
-        self.output.diff(folder_lines([entry for entry in plan.kept_folders if entry not in told]))
+        self.output.diff(format_kept_folders([entry for entry in plan.kept_folders if entry not in told]))
         self.plans.append(plan)
 
-    def build(self, digest: str, arguments: list[str]) -> str:
-        return self.building.build(digest, arguments)
+    def build_image(self, digest: str, arguments: list[str]) -> str:
+        return self.building.build_image(digest, arguments)
 
-    def progress(self, statuses: dict[str, Status]) -> None:
+    def show_progress(self, statuses: dict[str, Status]) -> None:
         self.output.progress(statuses)

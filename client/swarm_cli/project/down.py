@@ -12,16 +12,16 @@ from swarm_cli.questions import ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.deploy.checking import refusals_of
+from swarm_client.deploy.checking import find_cluster_refusals
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down
 from swarm_client.operations.maintenance import read_maintenance
-from swarm_client.project.plan_text import plan_lines
+from swarm_client.project.plan_text import format_plan
 from swarm_client.resources import history, logs
-from swarm_client.resources.repositories import limited_to
+from swarm_client.resources.repositories import limit_origin
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.rules.grants import LOST_FOR_GOOD
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .changing import Changing
 from .known import check_name
@@ -58,12 +58,12 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     if not plan.changes:
         check_name(session, stack, may_be_absent=options.forget)
     leaving = {getattr(change, "name", "") for change in plan.changes} & state.services.keys()
-    only = sorted(map(state.short, leaving)) if leaving != state.services.keys() else []
+    only = sorted(map(state.to_short_name, leaving)) if leaving != state.services.keys() else []
     if options.forget and leaving != state.services.keys():
         remedy = "leave out --forget, or remove all services"
         raise ClientError("--forget deletes the history of the whole stack, so nothing was changed", remedy=remedy)
     if options.forget and state.history:
-        entries = counted(len(state.history), "entry", "entries")
+        entries = format_count(len(state.history), "entry", "entries")
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
     if options.forget and state.level >= logs.LEVEL:
         plan.notes.append("The logs are deleted; a host that is down deletes its logs when it returns.")
@@ -77,10 +77,13 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     if not named and list_variables(stack.client, stack.name):
         plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
-    output.diff(plan_lines(plan))
-    losses = [*writes.losses(state, plan), *stack.anonymous_data([state.services[name] for name in sorted(leaving)])]
+    output.diff(format_plan(plan))
+    losses = [
+        *writes.describe_losses(state, plan),
+        *stack.anonymous_data([state.services[name] for name in sorted(leaving)]),
+    ]
     with contextlib.suppress(ApiError):  # a removal needs no check, only its warnings
-        refusals_of(stack.client, plan, lambda *_: "")
+        find_cluster_refusals(stack.client, plan, lambda *_: "")
     losses += [text for text in plan.warnings if text.endswith(LOST_FOR_GOOD)]
     output.warn([*plan.warnings, *losses])
     if options.dry_run:
@@ -90,7 +93,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     is_final = options.forget or (leaving and not any(entry["Kept"] for entry in state.history))
     if is_final and not losses:
         ask_on_terminal("No rollback can undo this. Continue?", options.yes)
-    with changing.recorded("removed", **limited_to({}, only)) if leaving else contextlib.nullcontext():
+    with changing.recorded("removed", **limit_origin({}, only)) if leaving else contextlib.nullcontext():
         changing.apply(plan)
     if options.forget and state.level >= history.LEVEL:
-        history.forget(stack.client, stack.name)
+        history.delete_history(stack.client, stack.name)

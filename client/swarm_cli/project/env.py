@@ -15,9 +15,9 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.errors import ClientError
-from swarm_client.compose.env_import import imported
-from swarm_client.compose.finding import working_folder
-from swarm_client.deploy.rollout.lock import this_user
+from swarm_client.compose.env_import import read_imported_values
+from swarm_client.compose.finding import find_working_folder
+from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.resources import variable_history
 from swarm_client.resources.stack_variables import (
     Changes,
@@ -28,7 +28,7 @@ from swarm_client.resources.stack_variables import (
     plan_changes,
     read_variables,
 )
-from swarm_client.resources.volumes import level_of
+from swarm_client.resources.volumes import read_feature_level
 
 from .files import name_elsewhere, project_folder, read_file
 from .known import check_name
@@ -155,9 +155,9 @@ def import_variables(session: Session, options: argparse.Namespace, output: Outp
 def _from_file(options: argparse.Namespace, output: Output) -> dict[str, Stored]:
     warnings: list[str] = []
     shown = "standard input" if options.file == "-" else options.file
-    values = imported(read_file(options, options.file), shown, options.raw, warnings)
+    values = read_imported_values(read_file(options, options.file), shown, options.raw, warnings)
     output.warn(warnings)
-    path = os.path.normpath(os.path.join(working_folder(), options.file))
+    path = os.path.normpath(os.path.join(find_working_folder(), options.file))
     is_pipe = options.file == "-" or os.path.dirname(path) in ("/dev", "/dev/fd", "/proc/self/fd")
     files = [] if is_pipe else [os.path.relpath(path, project_folder(options))]
     return {
@@ -279,11 +279,11 @@ def _store(session: Session, stack: Stack, present: Variables, changes: Changes,
     if options.project_name:
         check_name(session, stack, may_be_absent=True)
     losses = "" if options.dry_run else _describe_losses(present, changes)
-    has_way_back = bool(losses) and level_of(stack.client) >= variable_history.LEVEL
+    has_way_back = bool(losses) and read_feature_level(stack.client) >= variable_history.LEVEL
     if losses and not has_asked:
         caution = "" if has_way_back else " The cluster keeps no earlier values until all hosts are upgraded."
         ask_on_terminal(f"This {losses} in {stack}.{caution} Continue?", options.yes)
-    apply_changes(stack.client, stack.name, changes, this_user(), options.dry_run)
+    apply_changes(stack.client, stack.name, changes, identify_user(), options.dry_run)
     lines = [f"{'+' if name in changes.added else '~'} {name}" for name in changes.written]
     lines += [f"- {name}" for name in changes.removed]
     output.heading(f"Variables of {stack}")

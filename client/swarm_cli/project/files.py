@@ -9,31 +9,31 @@ from dataclasses import replace
 from functools import partial
 
 from swarm_cli.session import Session
-from swarm_client.compose.finding import Recall, completed, working_folder
+from swarm_client.compose.finding import Recall, complete_request, find_working_folder
 from swarm_client.compose.nodes import ComposeError, Findings, Node
-from swarm_client.compose.project import Project, load, outline
-from swarm_client.compose.request import Request, read_local
-from swarm_client.project.preparing import check_project_name, load_with_stored
+from swarm_client.compose.project import Project, load_project, read_outline
+from swarm_client.compose.request import Request, read_local_file
+from swarm_client.project.preparing import check_project_name, load_project_with_variables
 
 _STDIN = {"-", "/dev/stdin", "/dev/fd/0"}
 
 
 def _absolute(path: str) -> str:
-    return os.path.normpath(os.path.join(working_folder(), path))
+    return os.path.normpath(os.path.join(find_working_folder(), path))
 
 
 def _reader(options: argparse.Namespace) -> Request:
     """All requests of one run share what they have read, because a file may be a pipe."""
 
     def read(path: str) -> bytes:
-        return sys.stdin.buffer.read() if path == _absolute("-") else read_local(path)
+        return sys.stdin.buffer.read() if path == _absolute("-") else read_local_file(path)
 
     return Request([], "", read=read, files=vars(options).setdefault("read files", {}))
 
 
 def read_file(options: argparse.Namespace, path: str) -> bytes:
     """A file that an argument names; "-" is standard input."""
-    return _reader(options).content(Node(_absolute(path), ""))
+    return _reader(options).read_content(Node(_absolute(path), ""))
 
 
 def _request(options: argparse.Namespace, findings: Findings, recall: Recall | None = None) -> Request:
@@ -53,17 +53,17 @@ def _request(options: argparse.Namespace, findings: Findings, recall: Recall | N
         variables=dict(os.environ),
         profiles=options.profiles,
     )
-    return completed(request, working_folder(), options.env_files, findings, recall)
+    return complete_request(request, find_working_folder(), options.env_files, findings, recall)
 
 
 def read_project(options: argparse.Namespace, findings: Findings) -> Project:
     """The whole project, without the cluster's variables."""
-    return load(_request(options, findings), findings)
+    return load_project(_request(options, findings), findings)
 
 
 def read_with_stored(session: Session, findings: Findings) -> Project:
     """The whole project, with the variables that the cluster keeps for its stack. Raises ClientError too."""
-    return load_with_stored(lambda: session.client, partial(_request, session.options, findings), findings)
+    return load_project_with_variables(lambda: session.client, partial(_request, session.options, findings), findings)
 
 
 def project_folder(options: argparse.Namespace) -> str:
@@ -71,14 +71,14 @@ def project_folder(options: argparse.Namespace) -> str:
     try:
         return _request(options, Findings()).folder
     except ComposeError:
-        return working_folder()
+        return find_working_folder()
 
 
 def name_elsewhere(options: argparse.Namespace) -> str:
     """The stack's name on a machine that has the project's files and none of its variables; "" if it has none."""
     try:
         request = _request(options, Findings())
-        return outline(replace(request, name="", variables={}))[0]
+        return read_outline(replace(request, name="", variables={}))[0]
     except ComposeError:
         return ""
 
@@ -90,7 +90,7 @@ def find_stack(options: argparse.Namespace) -> tuple[str, str]:
         return str(name), ""
     try:
         request = _request(options, Findings())
-        if name := outline(request)[0]:
+        if name := read_outline(request)[0]:
             return name, request.folder
         raise ComposeError("cannot derive a stack name from the folder's name")
     except ComposeError as error:
@@ -99,4 +99,4 @@ def find_stack(options: argparse.Namespace) -> tuple[str, str]:
 
 def service_names(options: argparse.Namespace) -> list[str]:
     """The services that the files declare themselves."""
-    return outline(_request(options, Findings()))[1]
+    return read_outline(_request(options, Findings()))[1]

@@ -163,7 +163,7 @@ def _serve(client: socket.socket, replica: Replica, port: int, output: Output) -
             return
         with contextlib.closing(stream), contextlib.suppress(OSError, ClientError):
             threading.Thread(target=_upload, args=(client, stream), daemon=True).start()
-            for _number, data in stream.frames(tty=True):
+            for _number, data in stream.read_frames(tty=True):
                 client.sendall(data)
         with contextlib.suppress(OSError):
             client.shutdown(socket.SHUT_RDWR)  # wakes the upload

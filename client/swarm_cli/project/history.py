@@ -6,7 +6,7 @@ from swarm_cli.arguments import Commands, add_format, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.data.backup_plans import ID, backups_of
+from swarm_client.deploy.data.backup_plans import ID, list_finished_backups
 from swarm_client.resources.history import LEVEL, read_history
 from swarm_client.resources.image_copies import find_lost
 
@@ -52,7 +52,7 @@ def _mark_lost_images(entry: Json, lost: set[str]) -> Json:
 
 def _make_document(entry: Json) -> Json:
     fields = {key: entry.get(key) for key in _FIELDS}
-    return {**fields, "Backups": backups_of(entry), "Evidence": entry.get("Evidence") or {}}
+    return {**fields, "Backups": list_finished_backups(entry), "Evidence": entry.get("Evidence") or {}}
 
 
 def _describe_evidence(entry: Json, stack: str) -> str:
@@ -67,4 +67,4 @@ def _cells(entry: Json) -> tuple[object, ...]:
 
 
 def _backups(entry: Json) -> str:
-    return ", ".join(f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups_of(entry))
+    return ", ".join(f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in list_finished_backups(entry))

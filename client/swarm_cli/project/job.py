@@ -12,7 +12,7 @@ from swarm_client.api.polling import FOREVER
 from swarm_client.resources import jobs
 from swarm_client.resources.ends import LAST_LINES
 from swarm_client.resources.logs import read_last_lines
-from swarm_client.rules.words import age_text, moment_text
+from swarm_client.rules.words import format_age, format_stamp
 
 from .stack import Stack
 
@@ -63,16 +63,16 @@ def list_runs(session: Session, output: Output, services: list[str], is_all: boo
     else:
         output.aside("No run is recorded" if found else f"There are no jobs in {stack}")
     for job in (it for it in found if it["NextAt"]):
-        output.aside(f"{job['Service']} runs next at {moment_text(job['NextAt'])} ({job['Schedule']})")
+        output.aside(f"{job['Service']} runs next at {format_stamp(job['NextAt'])} ({job['Schedule']})")
 
 
 def _make_cells(run: Json) -> tuple[object, ...]:
     notes = [run["Text"], run["Remedy"]] if run["Result"] != jobs.SUCCEEDED or run["Remedy"] else []
     if run["Count"] > 1:
-        notes.append(f"the last of {run['Count']} since {moment_text(run['FirstTime'])}")
-    number, duration = ("-", "-") if run["Number"] is None else (run["Number"], age_text(run["Seconds"]))
+        notes.append(f"the last of {run['Count']} since {format_stamp(run['FirstTime'])}")
+    number, duration = ("-", "-") if run["Number"] is None else (run["Number"], format_age(run["Seconds"]))
     cause = "; ".join(filter(None, notes))
-    return number, moment_text(run["StartedAt"]), duration, run["Result"], run["Host"], run["TaskID"][:12], cause
+    return number, format_stamp(run["StartedAt"]), duration, run["Result"], run["Host"], run["TaskID"][:12], cause
 
 
 def run_job(session: Session, output: Output, service: str, detach: bool, replace: bool, timeout: int | None) -> None:
@@ -100,4 +100,4 @@ def run_job(session: Session, output: Output, service: str, detach: bool, replac
     jobs.require_success(service, run)
     if run["Remedy"]:
         output.warn([f"run {number} {run['Text']}; {run['Remedy']}"])
-    output.line(f"Run {number} succeeded after {age_text(run['Seconds'])}")
+    output.line(f"Run {number} succeeded after {format_age(run['Seconds'])}")

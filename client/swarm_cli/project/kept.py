@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
-from swarm_client.deploy.scaling import REPLICAS, replicas_of
+from swarm_client.deploy.scaling import REPLICAS, read_replicas
 from swarm_client.deploy.state import State
-from swarm_client.resources.history import services_in
+from swarm_client.resources.history import read_deployed_services
 from swarm_client.resources.patch import read, write
 from swarm_client.resources.repositories import has_deployed
 
@@ -19,18 +19,18 @@ def as_deployed(client: Client, state: State, entry: Json) -> dict[str, Json]:
     """
 
     def left_out(one: Json, names: list[str]) -> list[str]:
-        return [] if one["Restores"] else [name for name in names if not has_deployed(one, state.short(name))]
+        return [] if one["Restores"] else [name for name in names if not has_deployed(one, state.to_short_name(name))]
 
-    services = services_in(client, entry)
-    due = left_out(entry, [name for name, it in services.items() if replicas_of(it["Spec"]) is not None])
+    services = read_deployed_services(client, entry)
+    due = left_out(entry, [name for name, it in services.items() if read_replicas(it["Spec"]) is not None])
     earlier = [it for it in state.history if it["Kept"] and it["Number"] < entry["Number"]]
     while due and earlier:
         before = earlier.pop()
-        recorded = services_in(client, before)
+        recorded = read_deployed_services(client, before)
         for name in due:
-            if (count := replicas_of(read(recorded.get(name), "Spec"))) is not None:
+            if (count := read_replicas(read(recorded.get(name), "Spec"))) is not None:
                 write(services[name]["Spec"], REPLICAS, count)
         due = left_out(before, due)
-    for name in (it for it in due if replicas_of(services[it]["Spec"]) == 0):
-        write(services[name]["Spec"], REPLICAS, replicas_of(state.spec(state.short(name))) or 0)
+    for name in (it for it in due if read_replicas(services[it]["Spec"]) == 0):
+        write(services[name]["Spec"], REPLICAS, read_replicas(state.find_spec(state.to_short_name(name))) or 0)
     return services

@@ -6,7 +6,7 @@ from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 from swarm_client.resources import history
 from swarm_client.resources.stack_variables import list_variables
-from swarm_client.resources.volumes import level_of
+from swarm_client.resources.volumes import read_feature_level
 
 from .stack import Stack
 
@@ -19,7 +19,7 @@ def check_name(session: Session, stack: Stack, *, may_be_absent: bool = False) -
     """
     if stack.manager.uses_key:  # its grant has the name
         return
-    client, level = stack.client, level_of(stack.client)
+    client, level = stack.client, read_feature_level(stack.client)
     if history.read_history(client, stack.name, level) or stack.listed(runs=True) or list_variables(client, stack.name):
         return
     cause, remedy = f"there is no {stack}", "check the name with `swarm ls`"

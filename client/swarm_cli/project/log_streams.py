@@ -44,7 +44,7 @@ class EngineLog:
         path, query = f"/tasks/{self.task['ID']}/logs", {"stdout": 1, "stderr": 1, "timestamps": 1, **self.query}
         try:
             with contextlib.closing(open_stream(self.socket, "GET", path, follow=int(follow), **query)) as stream:
-                for line in _split(stream.frames(bool(read(self.task, "Spec.ContainerSpec.TTY")))):
+                for line in _split(stream.read_frames(bool(read(self.task, "Spec.ContainerSpec.TTY")))):
                     if line.startswith(_INCOMPLETE):  # a terminal has no stream for it; a task's lines have stamps
                         raise _incomplete(line)
                     stamp = line[:30].decode() if _STAMP.match(line) else ""

@@ -25,7 +25,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.logs import FAILED, LEVEL, UNREACHABLE, Search
 from swarm_client.resources.patch import read
-from swarm_client.resources.volumes import level_of
+from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules.patterns import COLOURS, compile_pattern
 from swarm_client.rules.values import SECOND, duration
 
@@ -215,7 +215,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
     """
     _check_options(options)
     stack = Stack(session)
-    is_kept = level_of(stack.client) >= LEVEL
+    is_kept = read_feature_level(stack.client) >= LEVEL
     if not is_kept and (options.purge or options.requests):
         flag = "--purge" if options.purge else "--requests"
         raise ClientError(f"{flag} needs release 0.8 on all hosts of {stack.manager}", remedy="run `swarm upgrade`")

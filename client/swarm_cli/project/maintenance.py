@@ -10,9 +10,9 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.api.waits import explain_wait
-from swarm_client.deploy.rollout.lock import this_user
+from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.operations import maintenance
-from swarm_client.resources.routes import route_list
+from swarm_client.resources.routes import read_routes
 from swarm_client.rules.pages import decode_page
 
 from .files import read_file
@@ -51,7 +51,7 @@ def turn_on(session: Session, options: argparse.Namespace, output: Output) -> No
     settings = maintenance.build_settings(options.allow or [], options.retry_after, _read_page(options))
     stack = Stack(session)
     earlier = maintenance.read_maintenance(stack.client, stack.name)["Settings"]
-    state = maintenance.start_maintenance(stack.client, stack.name, settings, this_user())
+    state = maintenance.start_maintenance(stack.client, stack.name, settings, identify_user())
     _print_state(stack, state, _await_routers(stack, options.timeout, output), output)
     if dropped := [subnet for subnet in earlier["Allow"] if subnet not in state["Settings"]["Allow"]]:
         output.warn([f"these addresses no longer bypass the maintenance page: {', '.join(dropped)}"])
@@ -70,7 +70,7 @@ def turn_off(session: Session, options: argparse.Namespace, output: Output) -> N
 def show_status(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Show whether the project is in maintenance, since when, and which addresses bypass the maintenance page."""
     stack = Stack(session)
-    state, listed = _read_state(session, stack), route_list(stack.client)
+    state, listed = _read_state(session, stack), read_routes(stack.client)
     if options.form == "json":
         output.json({"Stack": stack.name, **state})
     else:

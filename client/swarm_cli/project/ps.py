@@ -9,7 +9,7 @@ from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.traffic.public_ports import limited_to
+from swarm_client.deploy.traffic.public_ports import list_port_addresses
 from swarm_client.resources.ends import read_causes
 from swarm_client.resources.patch import read
 
@@ -120,4 +120,4 @@ def _bindings(service: Json, port: Json) -> list[str]:
         return [mapping]
     declared = {it.get("PublishedPort") for it in read(spec, "EndpointSpec.Ports") or []}
     as_declared = port if port.get("PublishedPort") in declared else {**port, "PublishedPort": 0}
-    return [f"{address.strip()}:{mapping}" for address in limited_to(spec, as_declared)] or [mapping]
+    return [f"{address.strip()}:{mapping}" for address in list_port_addresses(spec, as_declared)] or [mapping]

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from swarm_cli.output import Output
 from swarm_client.api.answers import Json
 from swarm_client.deploy import changes
-from swarm_client.deploy.data.project_folders import shown
+from swarm_client.deploy.data.project_folders import format_folder
 from swarm_client.deploy.plan.restarts import predict_restart
 from swarm_client.deploy.run import Outcome
-from swarm_client.project.plan_text import changed_variables
+from swarm_client.project.plan_text import diff_variables
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:
@@ -94,7 +94,7 @@ def _change(change: changes.Change) -> Json:
         case changes.BuildImage(folder=""):
             return {"Action": "build", "Kind": "image", "Name": ", ".join(change.tags)}
         case changes.BuildImage():
-            return {"Action": "send", "Kind": "folder", "Name": shown(change.folder)}
+            return {"Action": "send", "Kind": "folder", "Name": format_folder(change.folder)}
         case changes.CreateNetwork():
             return {"Action": "create", "Kind": "network", "Name": change.name}
         case changes.CreateBlob() | changes.Revive():
@@ -111,5 +111,5 @@ def _change(change: changes.Change) -> Json:
         "Name": change.name,
         "Restarts": predict_restart(change).value,
         "Fields": sorted(change.after),
-        "Variables": list(changed_variables(change.before.get("env"), change.after.get("env"))),
+        "Variables": list(diff_variables(change.before.get("env"), change.after.get("env"))),
     }

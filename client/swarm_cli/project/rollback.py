@@ -13,20 +13,20 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import Plan
-from swarm_client.deploy.checking import advise_one_grant, find_contested_names, refusals_of
+from swarm_client.deploy.checking import advise_one_grant, find_cluster_refusals, find_contested_names
 from swarm_client.deploy.checks import comebacks, databases
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import folder_reading, merges, new_volumes
-from swarm_client.deploy.data.backup_plans import way_back
+from swarm_client.deploy.data.backup_plans import advise_data_restore
 from swarm_client.deploy.image.images import is_available
 from swarm_client.deploy.image.spares import await_spares
-from swarm_client.deploy.rollback import choose, plan_rollback
+from swarm_client.deploy.rollback import choose_deployment, plan_rollback
 from swarm_client.deploy.rollout.fetching import pull_to_manager
-from swarm_client.deploy.run import settled_urls
-from swarm_client.deploy.state import folder_images
-from swarm_client.project.plan_text import address_lines, plan_lines
+from swarm_client.deploy.run import await_urls
+from swarm_client.deploy.state import list_folder_images
+from swarm_client.project.plan_text import format_addresses, format_plan
 from swarm_client.resources.patch import labels_of, read
-from swarm_client.resources.registry_logins import registry_of
+from swarm_client.resources.registry_logins import parse_registry
 from swarm_client.resources.routes import HOST_LABEL
 from swarm_client.resources.service import IMAGE, Services
 from swarm_client.resources.stack_variables import list_variables, read_variables
@@ -77,30 +77,32 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     report.stack = stack.name
     stack.require_level("rollback")
     changing = Changing(session, stack, lock=not options.dry_run)
-    entry = choose(changing.state, options.number)
+    entry = choose_deployment(changing.state, options.number)
     outcome = report.outcome = changing.outcome
     report.commit, report.restores = entry["Commit"], entry["Number"]
     kept = as_deployed(stack.client, changing.state, entry)
-    merged = merges.wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
-    files = folder_reading.volume_files(stack.client, changing.state, merged)
+    merged = merges.collect_wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
+    files = folder_reading.read_volume_files(stack.client, changing.state, merged)
     state = replace(changing.state, volume_files=files)
     plan = outcome.plan = plan_rollback(state, kept)
     if session.manager.uses_key and (contested := find_contested_names(stack.client, stack.name, plan)):
         plan = outcome.plan = plan_rollback(replace(state, contested_names=contested), kept)
     variables = read_variables(stack.client, stack.name)
     review_rollback(plan, variables)
-    data_advice = way_back(changing.state.history, entry["Number"], changing.state.volumes, kept, state.level)
+    data_advice = advise_data_restore(
+        changing.state.history, entry["Number"], changing.state.volumes, kept, state.level
+    )
     plan.notes += data_advice
     services = changing.services(not options.no_registry_auth)
     pull = None if options.dry_run else partial(pull_to_manager, services, tell=output.line)
     of_databases = databases.find_refusals(services, changing.state, plan, options.allow_database_change, pull)
     about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
     output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
-    output.diff(plan_lines(plan))
+    output.diff(format_plan(plan))
     refusals = (
         plan.refusals
-        or [f"service {short}: {text}" for short, text in new_volumes.problems(changing.state, plan)]
-        or refusals_of(stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
+        or [f"service {short}: {text}" for short, text in new_volumes.find_problems(changing.state, plan)]
+        or find_cluster_refusals(stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
         or list(_missing_images(services, plan))
     )
     refusals += changing.check_writes(plan, options.drop_writes)
@@ -118,14 +120,14 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     with changing.recorded("succeeded", Commit=entry["Commit"], Restores=entry["Number"]):
         changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
     restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
-    output.warn(folder_reading.shortfalls(stack.client, stack.name, restored))
+    output.warn(folder_reading.check_merged_files(stack.client, stack.name, restored))
     output.warn(await_spares(stack.client, changing.state, options.timeout, tell=output.line))
     if routed := {it["Spec"]["Name"] for it in restored if HOST_LABEL in labels_of(it)}:
-        outcome.urls = settled_urls(stack.client, routed, tell=output.line)
+        outcome.urls = await_urls(stack.client, routed, tell=output.line)
     output.warn(f"{it['url']}: {text}" for it in outcome.urls for text in it["problems"])
     changing.confirm_services()
     output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
-    output.diff(address_lines(outcome.addresses, outcome.urls, stack.name))
+    output.diff(format_addresses(outcome.addresses, outcome.urls, stack.name))
     output.diff(f"  {line}" for line in data_advice)
 
 
@@ -133,7 +135,7 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
     """A service that stops first would stay down."""
 
     def images(spec: Json | None) -> set[str]:
-        return {read(spec, IMAGE), *folder_images(spec)}
+        return {read(spec, IMAGE), *list_folder_images(spec)}
 
     needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
     for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
@@ -143,4 +145,4 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
 def _needs_logins(plan: Plan) -> bool:
     """Otherwise the services keep their credentials, which are known to work."""
     pairs = [(read(it.current, f"Spec.{IMAGE}"), read(it.spec, IMAGE)) for it in plan.services.values()]
-    return any(not now or registry_of(now) != registry_of(then) for now, then in pairs)
+    return any(not now or parse_registry(now) != parse_registry(then) for now, then in pairs)

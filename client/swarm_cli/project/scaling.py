@@ -12,13 +12,13 @@ from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
 from swarm_client.api.waits import PATIENCE
 from swarm_client.deploy.changes import DeclareService, Plan
-from swarm_client.deploy.checking import refusals_of
+from swarm_client.deploy.checking import find_cluster_refusals
 from swarm_client.deploy.data.backup_plans import list_covered
 from swarm_client.deploy.progress import ENDED, read_grace_seconds
 from swarm_client.deploy.rollout.rolling import POLL
-from swarm_client.deploy.scaling import plan_scale, replicas_of
+from swarm_client.deploy.scaling import plan_scale, read_replicas
 from swarm_client.operations.volume_restore import refuse_mix
-from swarm_client.project.plan_text import plan_lines
+from swarm_client.project.plan_text import format_plan
 from swarm_client.resources.patch import read
 
 from .changing import Changing
@@ -45,18 +45,18 @@ class Scaling:
         """The specs of the last kept deployment."""
         kept = [entry for entry in self.state.history if entry["Kept"]]
         services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
-        return {self.state.short(name): service["Spec"] for name, service in services.items()}
+        return {self.state.to_short_name(name): service["Spec"] for name, service in services.items()}
 
     def run(self, heading: str, counts: Mapping[str, int], drop_writes: bool = False, allow_mix: bool = False) -> None:
         """Give the services these replicas. Wait until the surplus tasks have ended, and the others are ready."""
         plan = plan_scale(self.state, counts, self.deployed)
-        if any(counts[short] != replicas_of(self.deployed.get(short)) for short in plan.services):
+        if any(counts[short] != read_replicas(self.deployed.get(short)) for short in plan.services):
             plan.notes.append("This lasts until a rollback, or a deployment that includes the service.")
         self._output.heading(f"{heading} {self.stack}")
         self._check(plan, drop_writes)
         if not allow_mix:
             refuse_mix(self.stack.client, self._list_starting_volumes(plan))
-        self._output.diff(plan_lines(plan))
+        self._output.diff(format_plan(plan))
         self._output.warn(plan.warnings)
         self._stop(plan, [short for short in plan.needs if not counts[short]])
         running = {short: needs for short, needs in plan.needs.items() if counts[short]}
@@ -94,14 +94,16 @@ class Scaling:
             or [f"{text}. To discard that data, add --drop-writes." for text in losses if not drop_writes]
         )
         if not refusals and any(change.after["replicas"] for change in plan.services.values()):  # a broken one may stop
-            refusals = refusals_of(self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
+            refusals = find_cluster_refusals(
+                self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}"
+            )
         if refusals:
             raise ClientError("\n".join([*refusals, "nothing was changed"]))
         plan.warnings += losses
 
     def _await_surplus(self, short: str, count: int) -> bool:
         """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""
-        service, is_told = self.state.services[self.state.full(short)], False
+        service, is_told = self.state.services[self.state.to_full_name(short)], False
         timeout = self._timeout + read_grace_seconds(service["Spec"]["TaskTemplate"])
         for waited in poll(timeout, POLL):
             tasks = self.stack.tasks([service])

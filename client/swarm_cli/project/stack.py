@@ -12,13 +12,13 @@ from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.deploy.data.anonymous_volumes import anonymous_folders
+from swarm_client.deploy.data.anonymous_volumes import list_anonymous_folders
 from swarm_client.deploy.desired import RUN_STACK
-from swarm_client.project.origin import place_of
+from swarm_client.project.origin import read_checkout
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
 from swarm_client.resources.patch import read
-from swarm_client.resources.volumes import level_of
+from swarm_client.resources.volumes import read_feature_level
 
 from .files import find_stack
 
@@ -38,10 +38,10 @@ class Stack:
 
     def _require_own(self, folder: str) -> None:
         """The files of another project may give the same name."""
-        entries = read_history(self.client, self.name, level_of(self.client))
-        if not repositories.is_known(repositories.remembered(entries)):
+        entries = read_history(self.client, self.name, read_feature_level(self.client))
+        if not repositories.is_known(repositories.read_last_source(entries)):
             return
-        if mismatch := repositories.mismatch(self.name, place_of(folder), entries):
+        if mismatch := repositories.describe_mismatch(self.name, read_checkout(folder), entries):
             raise ClientError(f"{mismatch}. If you mean that stack, name it with --project-name.")
 
     def __str__(self) -> str:
@@ -109,7 +109,7 @@ class Stack:
         running = {it["ServiceID"]: it for it in self.tasks(services) if it["Status"]["State"] == "running"}
         for service in (it for it in services if it["ID"] in running):
             with contextlib.suppress(ApiError):  # its host is down
-                for folder in anonymous_folders(self.client, service, running[service["ID"]]):
+                for folder in list_anonymous_folders(self.client, service, running[service["ID"]]):
                     yield f"{folder} of {self.short(service)} is in no named volume, and would be lost"
 
     @cached_property
@@ -130,7 +130,7 @@ class Stack:
 
     def require_level(self, verb: str) -> None:
         """Refuse a cluster of an older release."""
-        if level_of(self.client) < LEVEL:
+        if read_feature_level(self.client) < LEVEL:
             raise ClientError(f"`swarm {verb}` needs release 0.6 on all hosts of {self.manager}; run `swarm upgrade`")
 
 

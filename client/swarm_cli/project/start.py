@@ -6,7 +6,7 @@ from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.scaling import counts_to_start
+from swarm_client.deploy.scaling import choose_start_counts
 
 from .scaling import Scaling
 
@@ -30,7 +30,7 @@ def start(session: Session, output: Output, services: list[str], allow_mix: bool
     """
     scaling = Scaling(session)
     named = scaling.named(services)
-    counts = counts_to_start(scaling.state, named, scaling.deployed)
+    counts = choose_start_counts(scaling.state, named, scaling.deployed)
     for short in (it for it in named if it not in counts):
         raise ClientError(f"{short} is global or a job, so it is never stopped; `swarm restart {short}` runs it again")
     unknown = sorted(short for short, count in counts.items() if not count)

@@ -7,7 +7,7 @@ from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.desired import RUN_STACK
-from swarm_client.deploy.scaling import active, replicas_of
+from swarm_client.deploy.scaling import list_active_services, read_replicas
 from swarm_client.resources.patch import labels_of
 
 from .scaling import Scaling
@@ -28,11 +28,11 @@ def stop(session: Session, output: Output, services: list[str], drop_writes: boo
     """
     scaling = Scaling(session)
     state = scaling.state
-    named, running = scaling.named(services), active(state)
+    named, running = scaling.named(services), list_active_services(state)
     chosen = [short for short in named or running if short in running]
     for short in (it for it in named if it not in running):  # with 0 replicas, the next deployment would run it again
         output.line(f"{short} has ended, and stays as it is")
-    unable = [short for short in chosen if replicas_of(state.spec(short)) is None]
+    unable = [short for short in chosen if read_replicas(state.find_spec(short)) is None]
     if unable and not services and (able := [short for short in chosen if short not in unable]):
         raise ClientError(
             "global services and jobs cannot be stopped, so nothing was changed. "

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.backups.sets import list_partners
 from swarm_agent.manager.control import backup_plans, services
 from swarm_agent.manager.orchestrator.tasks import new_task
@@ -68,7 +68,7 @@ def test_backups_from_an_older_release_go_on_with_a_warning_until_the_owner_take
     world.tx.create(BackupState(id="v-blog"))
     assert world.refusal(shop(BACKUP | {"a": "b"})) == ""
     assert read_coverage(world)["blog_data"] == ("shop_key", ("blog_data", "shop_data"))
-    assert "shop_web only borrows" in health(world.tx, "v-blog", 0).warning
+    assert "shop_web only borrows" in assess_backups(world.tx, "v-blog", 0).warning
 
     with pytest.raises(InvalidArgument, match="use that password or another repository"):
         declare(world.tx, blog(BACKUP))
@@ -77,7 +77,7 @@ def test_backups_from_an_older_release_go_on_with_a_warning_until_the_owner_take
         "blog_data": ("blog_key", ("blog_data",)),
         "shop_data": ("shop_key", ("shop_data",)),
     }
-    assert "borrows" not in health(world.tx, "v-blog", 0).warning
+    assert "borrows" not in assess_backups(world.tx, "v-blog", 0).warning
     assert world.refusal(shop(BACKUP)) == ""
 
 

@@ -8,7 +8,7 @@ import pytest
 from swarm_agent.api import engine_queries
 from swarm_agent.node.checks.engine import HUNG
 from swarm_client.transport.endpoint import Endpoint
-from swarm_client.transport.manager import connect
+from swarm_client.transport.manager import connect_manager
 from swarm_client.transport.target import Target
 from tests.unit.api.kit import open_door, raw_engine
 
@@ -41,7 +41,7 @@ async def test_a_question_for_the_engine_fails_soon_once_the_fault_is_known(hung
 
 async def test_the_command_prefers_a_manager_whose_engine_answers(hung, swarm, tmp_path):
     def chosen(*paths):
-        with connect(Target(tuple(Endpoint(f"unix://{path}") for path in paths))) as manager:
+        with connect_manager(Target(tuple(Endpoint(f"unix://{path}") for path in paths))) as manager:
             return manager.endpoint.url.removeprefix("unix://"), manager.client.get("/swarm")["ID"], manager.skipped
 
     path, _, skipped = await asyncio.to_thread(chosen, hung.path, swarm.path)

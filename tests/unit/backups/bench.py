@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
-from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.backups.loop import BackupLoop
-from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.manager.backups.orders import build_orders
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.volumes import records
@@ -83,11 +83,11 @@ class Bench:
         return self.store.view().get(BackupState, name)
 
     def health(self):
-        return health(self.store.view(), "db", self.now)
+        return assess_backups(self.store.view(), "db", self.now)
 
     def orders(self, host="host1"):
         view = self.store.view()
-        return orders_for(view, view.get(Node, host)).orders
+        return build_orders(view, view.get(Node, host)).orders
 
     async def finish(self, host="host1", error="", sender=None, on_host=False):
         (order,) = self.orders(host)

@@ -92,7 +92,7 @@ async def test_each_default_names_the_newer_backup_that_it_skips(cluster, monkey
         return cluster.snapshots[name]
 
     told = []
-    (await asyncio.to_thread(backup_lists.read_list, PlayingClient(cluster), "db")).choose("latest", told.append)
+    (await asyncio.to_thread(backup_lists.read_list, PlayingClient(cluster), "db")).choose_backup("latest", told.append)
     monkeypatch.setattr(state_contents, "_snapshots", list_snapshots)
     contents = state_contents.SavedContents(volumes=await state_contents._volumes(cluster.store.view(), "/far", b""))
     saved = msgspec.to_builtins({"Snapshot": cluster.made[0], "Newest": cluster.made[0], "Contents": contents})
@@ -116,13 +116,13 @@ async def test_an_expiry_names_its_backups_before_it_asks(cluster):
 
 async def test_off_site_backups_are_listed_in_order_once_and_with_notes(cluster, monkeypatch):
     far = [replace(it, id=str(it.number) * 64, offsite=True) for it in cluster.made]
-    monkeypatch.setattr(findings.offsite, "snapshots", lambda view, state: far)
+    monkeypatch.setattr(findings.offsite, "list_snapshots", lambda view, state: far)
     view, state = cluster.store.view(), replace(cluster.state(), snapshots=cluster.made[2:])
-    assert "the default for a restore" in notes.of_backups(view, state, cluster.volume())[far[0].id]
+    assert "the default for a restore" in notes.collect_notes(view, state, cluster.volume())[far[0].id]
     found = msgspec.to_builtins({"Snapshots": cluster.made[::-2], "Elsewhere": far[1:2]})
     assert [it["Number"] for it in backup.sort_backups(found)] == [3, 2, 1]
     monkeypatch.setattr(findings.records, "data_is_lost", lambda view, volume: True)  # no host has a volume `_state`
-    assert far[2] not in findings.unlisted(view, replace(state, id=STATE), cluster.volume())
+    assert far[2] not in findings.list_outside_backups(view, replace(state, id=STATE), cluster.volume())
 
 
 async def test_a_replacing_fetch_neither_takes_nor_advises_the_safety_backup_of_a_partner(cluster):

@@ -8,7 +8,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import ignore
 from swarm_client.resources.backup_jobs import Backup
 from swarm_client.resources.backup_lists import BackupList, choose_together
-from swarm_client.rules.backup_choice import read_time, time_text
+from swarm_client.rules.backup_choice import format_zoned_time, read_time
 from swarm_client.rules.words import parse_stamp
 
 NOW = parse_stamp("2026-03-29T22:30:00Z")  # in Berlin, just after the day on which summer time began
@@ -48,7 +48,7 @@ def make_list(volume, *days, series="own", jobs="job"):
     ],
 )
 def test_a_time_includes_its_last_second_and_its_text_means_the_same(term, until):
-    assert time_text(read_time(term, NOW)) == until == time_text(read_time(until, NOW))
+    assert format_zoned_time(read_time(term, NOW)) == until == format_zoned_time(read_time(until, NOW))
 
 
 @pytest.mark.parametrize("term", ["yesterdy", " ", "utc", "2 hours", "14:00", "2026-02-30", "9" * 30 + " days ago"])
@@ -59,18 +59,22 @@ def test_a_typo_or_the_future_chooses_nothing(term):
 
 def test_a_time_takes_the_newest_backup_up_to_it_and_never_a_later_one():
     backups, told = make_list("db", 9, 5, 3), []
-    assert [backups.choose(it, told.append).id for it in ("2020-01-08", "latest", "db03")] == ["db05", "db09", "db03"]
+    assert [backups.choose_backup(it, told.append).id for it in ("2020-01-08", "latest", "db03")] == [
+        "db05",
+        "db09",
+        "db03",
+    ]
     assert told == ["The newest backup up to 2020-01-08 23:59:59 +01:00 is db05 of 2020-01-05 04:00:04 +01:00."]
     with pytest.raises(ClientError, match=r"oldest.*2020-01-03"):
-        backups.choose("2020-01-02", ignore)
+        backups.choose_backup("2020-01-02", ignore)
     with pytest.raises(ClientError, match="2 hours ago"):
-        backups.choose("2d", ignore)
+        backups.choose_backup("2d", ignore)
 
 
 @pytest.mark.parametrize("term", ["", "yesterday"])
 def test_earlier_data_of_the_name_needs_its_id(term):
     with pytest.raises(ClientError, match="there is no backup"):
-        make_list("db", 3, series="other").choose(term, ignore)
+        make_list("db", 3, series="other").choose_backup(term, ignore)
 
 
 def test_volumes_that_are_saved_together_come_from_one_instant():

@@ -31,7 +31,7 @@ async def test_the_schedule_resumes_and_a_restore_takes_the_last_backup(bench, e
             await bench.wait(HOUR)
         await bench.finish()
         assert [it.id for it in bench.state().snapshots] == [it.id for it in bench.snapshots["db"]]
-        assert jobs.newest(bench.state()).id == bench.snapshots["db"][0].id
+        assert jobs.find_newest_backup(bench.state()).id == bench.snapshots["db"][0].id
     assert [it.number for it in bench.state().snapshots] == [2, 1, 0]
     bench.now += 3 * HOUR
     assert bench.health().state == "overdue"

@@ -38,7 +38,7 @@ async def test_state_backups_and_offsite_copies_leave_a_manager_that_lacks_room(
     await fill(bench, "host2", full=full)
     site.stuck = {"db"}
     await site.back_up()
-    state_host = cluster_state.subject(bench.store.view(), STATE).node_id
+    state_host = cluster_state.get_subject(bench.store.view(), STATE).node_id
     assert (state_host, bench.state().offsite.job.node_id) == ("host3", "host3")
 
 

@@ -73,7 +73,7 @@ class Hosts:
         await self.work()
 
     def health(self, name="db"):
-        return offsite_health.health(self.bench.store.view(), name, self.bench.now)
+        return offsite_health.assess_copy(self.bench.store.view(), name, self.bench.now)
 
     def problem(self):
         rows = VolumeRows()
@@ -109,10 +109,12 @@ async def test_after_a_restore_of_an_older_backup_every_plan_takes_that_one(copi
     await bench.finish()
     await bench.change(Volume, "db", state=VolumeState.READY)
     await copied.work()
-    assert offsite_health.newest(bench.store.view(), STATE).number > saved.number, "the state must know of the restore"
+    assert offsite_health.find_newest_backup(bench.store.view(), STATE).number > saved.number, (
+        "the state must know of the restore"
+    )
     twins = [replace(it, id="f" + it.id[1:]) for it in bench.state().offsite.snapshots]
     await bench.change(BackupState, "db", offsite=replace(bench.state().offsite, snapshots=twins))
-    of_restore = jobs.newest(replace(bench.state(), snapshots=twins))  # as in the plan of `swarm restore`
+    of_restore = jobs.find_newest_backup(replace(bench.state(), snapshots=twins))  # as in the plan of `swarm restore`
     assert (of_restore.id, copied.health().last.id) == (twins[-1].id, twins[-1].id)
     assert copied.health().last_time == twins[0].time
     await bench.power("host1", "down")
@@ -146,7 +148,7 @@ async def test_only_a_manager_gets_the_keys_and_its_upload_holds_up_no_backup(co
     await copied.back_up()
     (part,) = copied.parts("host3")
     assert (part.offsite.access.keys, copied.parts("host1")) == (KEYS.encode(), [])
-    assert SECRET_KEY not in repr([part, offsite.setting(bench.store.view()), await bench.call("GET", PATH)])
+    assert SECRET_KEY not in repr([part, offsite.get_setting(bench.store.view()), await bench.call("GET", PATH)])
     await copied.back_up()
     assert (bench.state().last.number, copied.health().last.number) == (3, 1)
     await bench.change(Node, "host3", manager_status=None)
@@ -217,7 +219,7 @@ async def test_a_second_writer_is_a_problem_and_the_next_state_backup_outranks_i
 
 
 async def test_a_restored_cluster_writes_nothing_until_it_resumes_with_its_state(copied, bench):
-    await bench.store.update(offsite.after_restore)
+    await bench.store.update(offsite.pause_restored_copy)
     await bench.call("POST", PATH, SETTING | {"Repository": f"{ADDRESS}/moved"})
     copied.stuck = {"db", STATE}
     await copied.back_up()
@@ -290,7 +292,7 @@ async def test_the_module_changes_once_and_not_in_check_mode(module, hosts, benc
     assert not (await module(keys=KEYS.strip()))["changed"] and bench.store.view().index == index
     assert "not that of the state backups" in (await module(password="another one"))["msg"]
 
-    await bench.store.update(offsite.after_restore)
+    await bench.store.update(offsite.pause_restored_copy)
     assert (await module())["paused"]
     assert [(await module(resume=True))["changed"] for _ in range(2)] == [True, False]
     assert [(await module(check, state="absent"))["changed"] for check in (True, False, False)] == [True, True, False]

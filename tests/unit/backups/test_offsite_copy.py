@@ -46,7 +46,7 @@ class Site(BackupCluster):
         return await self.run("set", address, "--keys-file", self.folder / "keys")
 
     def status(self):
-        return {it.volume: it for it in offsite_health.status(self.bench.store.view(), self.bench.now).copies}
+        return {it.volume: it for it in offsite_health.build_status(self.bench.store.view(), self.bench.now).copies}
 
     def problem(self):
         return " ".join(it.reason for it in problems(self.bench.store.view(), self.bench.now))
@@ -139,7 +139,7 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
         shutil.rmtree(host.home / "repositories", ignore_errors=True)
         await host.start()
     await site.remove("host1")
-    await bench.store.update(offsite.after_restore)
+    await bench.store.update(offsite.pause_restored_copy)
     assert "offsite resume" in site.problem()
     with pytest.raises(ClientError, match="has no state backups, but this cluster was restored"):
         await site.set(f"{server[0]}-mistyped", server[1])

@@ -118,7 +118,7 @@ async def test_keys_that_cannot_delete_a_lock_are_refused(site, bench, server, t
         for setting in ((bucket.address, bucket.keys), (f"{root}{tmp_path}/far", keys)):
             with pytest.raises(ClientError, match=r"may not delete restic's lock files.*nothing was changed"):
                 await site.set(*setting)
-    assert offsite.setting(bench.store.view()) is None
+    assert offsite.get_setting(bench.store.view()) is None
 
 
 async def test_sftp_names_the_port_to_scan_and_is_not_called_protected(site, tmp_path, tmp_path_factory):
@@ -153,7 +153,7 @@ async def test_a_restore_works_after_the_keys_have_destroyed_all_they_can(site, 
     fetched = await asyncio.to_thread(state_files.fetch, [recovered], *opening)
     assert fetched.snapshot.origin == bench.state(STATE).last.origin
     await site.remove("host1")
-    await bench.store.update(offsite.after_restore)
+    await bench.store.update(offsite.pause_restored_copy)
     for host in site.hosts.values():
         await host.start()
     assert "a paused copy writes nothing" in await site.set(recovered, bucket.keys)

@@ -83,8 +83,8 @@ async def test_only_a_folder_on_the_own_disk_is_lost_with_its_host(current, back
     await current.service("db", **backup)
     await current.call("POST", f"{V1}/volumes/db/backups")
     await current.finish(on_host=on_host)
-    assert bool(survivors.volume_backup(current.store.view(), "db", "host1")) == survives
-    assert survivors.volume_backup(current.store.view(), "db", "host2") == current.state().last
+    assert bool(survivors.find_volume_backup(current.store.view(), "db", "host1")) == survives
+    assert survivors.find_volume_backup(current.store.view(), "db", "host2") == current.state().last
 
 
 async def test_a_recovery_names_an_image_that_was_only_on_the_lost_host(current):
@@ -107,4 +107,4 @@ async def test_new_backups_outrank_those_that_a_restored_state_had_not_seen(curr
     await current.wait(HOUR)
     await current.call("POST", f"{V1}/volumes/db/backups")
     await current.finish()
-    assert jobs.newest(current.state()) == current.state().last
+    assert jobs.find_newest_backup(current.state()) == current.state().last

@@ -41,11 +41,11 @@ def keyboard(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     Path("password").write_text("hidden\n")
-    text, cluster = inventory.new("default", router=True), clusters.load("default")
+    text, cluster = inventory.new("default", router=True), clusters.load_cluster("default")
     for server in SERVERS:
         text = inventory.with_host(text, "managers", server.name, {"ansible_host": server.address})
-    clusters.write(cluster.inventory, text)
-    clusters.remember(cluster, [f"ssh://{server}" for server in SERVERS])
+    clusters.write_file(cluster.inventory, text)
+    clusters.store_managers(cluster, [f"ssh://{server}" for server in SERVERS])
     reports = [SimpleNamespace(facts={"host1": FACTS})]
 
     def play(operation, name, *more, **variables):
@@ -69,7 +69,11 @@ def keyboard(tmp_path, monkeypatch):
 
 
 def remembered():
-    return {path: path.read_text() for path in clusters.home().rglob("*") if path.is_file() and path.suffix != ".log"}
+    return {
+        path: path.read_text()
+        for path in clusters.find_config_folder().rglob("*")
+        if path.is_file() and path.suffix != ".log"
+    }
 
 
 @pytest.mark.parametrize("question", COMMANDS)
@@ -98,7 +102,7 @@ def test_an_interrupted_replacement_ends_if_the_old_node_returns(keyboard, capsy
     facts = {**FACTS, "target_node": {"id": "id2"}, "replace_was": {"hostname": "host2", "is_back": True, "lost": []}}
     monkeypatch.setattr(Operation, "play", lambda *arguments, **variables: SimpleNamespace(facts={"host1": facts}))
     assert main(words) == 1 and "host2 has come back" in capsys.readouterr().err
-    assert not list(clusters.home().rglob("replacing-*"))
+    assert not list(clusters.find_config_folder().rglob("replacing-*"))
 
 
 @pytest.mark.parametrize("question", COMMANDS)

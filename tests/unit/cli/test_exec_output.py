@@ -16,7 +16,7 @@ ERROR = "OCI runtime exec failed: no pg_dump\r\n"
     [([ERROR], 126, ("", ERROR)), ([ERROR], 0, (ERROR, "")), ([ERROR, "more"], 1, (ERROR + "more", ""))],
 )
 def test_only_a_failed_start_goes_to_standard_error(monkeypatch, capfd, pieces, code, printed):
-    stream = Mock(frames=lambda terminal: ((STDOUT, it.encode()) for it in pieces))
+    stream = Mock(read_frames=lambda terminal: ((STDOUT, it.encode()) for it in pieces))
     monkeypatch.setattr(attach, "_send_input", Mock())
     monkeypatch.setattr(exec_verb, "open_stream", Mock(return_value=stream))
     monkeypatch.setattr(exec_verb, "_exit_code", Mock(return_value=code))

@@ -19,7 +19,7 @@ from swarm_agent.model.stack.access import USER
 from swarm_agent.node import authorized_keys, ssh_login
 from swarm_client.api.errors import ClientError
 from swarm_client.transport import identity, target
-from swarm_client.transport.manager import connect
+from swarm_client.transport.manager import connect_manager
 from tests.support import sftp
 from tests.support.deploying import environment
 from tests.support.waiting import eventually
@@ -74,7 +74,7 @@ def test_ssh_gets_a_private_and_complete_copy(
     (tmp_path / "given").write_text(pasted)
     monkeypatch.setenv(identity.KEY, str(tmp_path / "given") if as_file else pasted)
     with contextlib.ExitStack() as stack:
-        copy = Path(identity.ssh_options_in(str(tmp_path), stack)[1])
+        copy = Path(identity.prepare_ssh_options(str(tmp_path), stack)[1])
         assert (copy.read_bytes(), copy.stat().st_mode & 0o777) == (PRIVATE.encode(), 0o600)
 
 
@@ -94,16 +94,16 @@ def test_a_bad_key_is_refused_and_not_shown(
 ) -> None:
     monkeypatch.setenv(identity.KEY, value)
     with pytest.raises(ClientError, match=f"{identity.KEY}.*{reason}") as refusal:
-        identity.ssh_options_in(str(tmp_path), contextlib.ExitStack())
+        identity.prepare_ssh_options(str(tmp_path), contextlib.ExitStack())
     assert "secretsecret" not in str(refusal.value)
 
 
 JOB = """
 import contextlib, os, sys
-from swarm_client.transport.identity import ssh_options_in
+from swarm_client.transport.identity import prepare_ssh_options
 if sys.argv[2] == "macOS":
     del os.memfd_create
-print(ssh_options_in(sys.argv[1], contextlib.ExitStack())[1], flush=True)
+print(prepare_ssh_options(sys.argv[1], contextlib.ExitStack())[1], flush=True)
 input()
 """
 
@@ -136,7 +136,7 @@ def test_a_key_with_a_passphrase_is_not_called_removed(
         monkeypatch.setenv(identity.KNOWN_HOSTS, keys.splitlines()[-1])
         managers = target.find_target(address.replace("sftp://nobody", f"ssh://{USER}"), None, None)
         reason = "SWARM_SSH_KEY has a passphrase" if passphrase else "the key was removed"
-        with pytest.raises(ClientError, match=reason), connect(managers):
+        with pytest.raises(ClientError, match=reason), connect_manager(managers):
             pass
 
 

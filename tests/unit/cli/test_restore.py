@@ -41,14 +41,14 @@ def laptop(tmp_path, monkeypatch):
 def test_bad_input_is_refused_before_anything_is_written(words, error, capsys):
     assert main(["restore", "--password-file", "password", *words.split()]) == 1
     said = capsys.readouterr().err
-    assert error in said and "hidden" not in said and not clusters.home().exists()
+    assert error in said and "hidden" not in said and not clusters.find_config_folder().exists()
 
 
 def remember(name, *addresses):
     text = inventory.new(name, router=True)
     for number, address in enumerate(addresses):
         text = inventory.with_host(text, "managers", f"host{number}", {"ansible_host": address})
-    clusters.write(clusters.load(name).inventory, text)
+    clusters.write_file(clusters.load_cluster(name).inventory, text)
 
 
 def chosen(*addresses, cluster=None):

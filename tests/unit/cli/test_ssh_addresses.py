@@ -29,7 +29,7 @@ def test_aliases_are_resolved_and_managers_without_a_direct_login_are_left_out(t
     (tmp_path / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {tmp_path}/config "$@"\n')
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setattr(ssh_addresses, "connect", connect)
+    monkeypatch.setattr(ssh_addresses, "connect_manager", connect)
     with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
         one, two = first.getsockname(), second.getsockname()
         (tmp_path / "config").write_text(

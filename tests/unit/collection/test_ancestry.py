@@ -6,10 +6,10 @@ import json
 import pytest
 
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.progress import FAILED, Status, Watch
-from swarm_client.resources.repositories import limited_to
+from swarm_client.resources.repositories import limit_origin
 
 from .test_history import PATH, shop  # noqa: F401
 from .test_ownership import COMMIT, origin, sh
@@ -90,7 +90,7 @@ async def test_a_commit_without_changes_still_stops_the_one_that_it_reverts(team
 async def test_a_deployment_of_some_services_finds_its_commit_in_the_history(team, monkeypatch):
     for tag in "ab":
         await team.deploy(tag)
-    monkeypatch.setattr("swarm_cli.project.deploy.limited_to", lambda origin, _: limited_to(origin, ["web"]))
+    monkeypatch.setattr("swarm_cli.project.deploy.limit_origin", lambda origin, _: limit_origin(origin, ["web"]))
     assert "`swarm rollback 1`" in await team.deploy("a", code=1)
 
 
@@ -106,7 +106,7 @@ async def test_a_rollback_changes_which_commit_runs(team):
 async def test_a_commit_whose_deployment_failed_does_not_run(team, monkeypatch):
     await team.deploy("b")
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "status", lambda *_: Status(FAILED, "it ended"))
+        patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
         await team.deploy("c", code=1)
     assert CERTAIN in await team.deploy("a", code=1)
     assert "deployment 2 of the later commit" in await team.deploy("b")
@@ -172,7 +172,11 @@ async def test_the_module_stops_too_but_not_for_a_stack_file(team, module):
 
     async def deployed(mode, **more):
         request = Request([str(folder / "compose.yaml")], str(folder), "shop", stack_file=mode == "stack")
-        given = {"desired": translate(load(request, Findings())).desired, "contents": {}, "origin": origin(folder)}
+        given = {
+            "desired": translate_project(load_project(request, Findings())).desired,
+            "contents": {},
+            "origin": origin(folder),
+        }
         return await module("swarm_stack", name="shop", mode=mode, definition={"x": 1}, wait=False, **given, **more)
 
     assert "allow_older" in (await deployed("compose", check=True))["msg"]

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.backups import retention
 from swarm_agent.manager.backups.loop import BackupLoop
-from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.manager.backups.orders import build_orders
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.volumes import records
 from swarm_agent.model import times
@@ -22,8 +22,8 @@ from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy import reading, reviewing
 from swarm_client.deploy.data import backing_up, backup_plans
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
@@ -48,7 +48,7 @@ class Host:
             if view.all(Service) and not records.by_name(view, "shop_a"):
                 new = Volume(id="a", name="shop_a", state=VolumeState.READY, node_id=node.id, generation=1)
                 await self.store.update(lambda tx, new=new: tx.create(new))
-            for order in getattr(orders_for(view, node), "orders", ()):
+            for order in getattr(build_orders(view, node), "orders", ()):
                 self.reports.add(node.id, BackupReport(jobs=[JobProgress(id=order.id, results=[self.result(order)])]))
             await self.loop.reconcile()
             await asyncio.sleep(0.02)
@@ -157,14 +157,15 @@ def test_volumes_that_were_saved_together_are_restored_while_their_service_is_st
     history = [{"Number": 2, "Backups": [backup("data", "a"), backup("wal", "b")]}]
     volumes = [{"Name": name, "Services": ["db"]} for name in ("data", "wal")]
     services = {"db": {"Spec": {"Mode": {"Replicated": {"Replicas": 2}}}}}
-    assert [line.strip() for line in backup_plans.way_back(history, 1, volumes, services, 5)[-4:]] == [
+    assert [line.strip() for line in backup_plans.advise_data_restore(history, 1, volumes, services, 5)[-4:]] == [
         "swarm docker service scale db=0",
         "swarm volume restore data aaaaaaaa",
         "swarm volume restore wal bbbbbbbb",
         "swarm docker service scale db=2",
     ]
     assert (
-        "`swarm volume restore data aaaaaaaa --together`" in backup_plans.way_back(history, 1, volumes, services, 6)[-1]
+        "`swarm volume restore data aaaaaaaa --together`"
+        in backup_plans.advise_data_restore(history, 1, volumes, services, 6)[-1]
     )
 
 
@@ -172,7 +173,7 @@ async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monk
     await deploy(shop, 1)
     with monkeypatch.context() as broken:
         outcomes = {"shop_migrate": FAILED}
-        broken.setattr(Watch, "status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), ""))
+        broken.setattr(Watch, "compute_status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), ""))
         assert "Made backup 01010101" in await deploy(shop, 2, code=1)
     await deploy(shop, 3)  # its backup has what the failed migration has left
     assert "restore shop_a 01010101" in await shop("rollback --dry-run")
@@ -198,7 +199,7 @@ async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_th
 
 
 async def test_a_first_deployment_backs_up_the_data_that_it_finds_on_a_host(shop, host, monkeypatch):
-    monkeypatch.setattr(reading, "_hosts_of", lambda _, names: {name: [{"Volume": {}}] for name in names})
+    monkeypatch.setattr(reading, "_locate_volumes", lambda _, names: {name: [{"Volume": {}}] for name in names})
     assert "Deploy the backup labels first" in await deploy(shop, 1, code=1, db_waits=True)
     await deploy(shop, 1)
     assert host.seen == [None]
@@ -215,7 +216,7 @@ async def test_a_service_that_waits_for_the_migration_needs_its_backup_labels_be
 async def test_the_module_makes_the_backup_but_not_in_check_mode_or_for_a_stack_file(shop, host, module):
     async def declare(mode="compose", check=False):
         request = Request([str(shop.folder / "compose.yaml")], str(shop.folder), "shop", stack_file=mode == "stack")
-        found = translate(load(request, Findings()))
+        found = translate_project(load_project(request, Findings()))
         given = {"desired": found.desired, "contents": found.contents, "definition": {"x": 1}}
         return await module("swarm_stack", check=check, name="shop", mode=mode, **given)
 
@@ -255,7 +256,7 @@ async def test_an_older_cluster_and_other_clients_refuse_the_label(shop, host, m
     monkeypatch.setattr("swarm_agent.manager.control.levels.current", lambda _view: 4)
     assert "swarm.backup.before needs feature level 5" in await deploy(shop, 2, code=1)
     words_of_0_6 = "label swarm.backup.before is not known; use one of swarm.backup.command"
-    monkeypatch.setattr(reviewing, "refusals_of", lambda *_: [words_of_0_6])
+    monkeypatch.setattr(reviewing, "find_cluster_refusals", lambda *_: [words_of_0_6])
     assert "needs feature level 5; upgrade all hosts first" in await deploy(shop, 2, code=1)
 
 

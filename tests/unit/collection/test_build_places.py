@@ -10,15 +10,15 @@ from swarm_agent.management.engine_streams import unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.constraints import node_satisfies
 from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.deploy.data.storage import former_host
+from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.image import platforms
-from swarm_client.deploy.image.build_limit import limited
+from swarm_client.deploy.image.build_limit import limit_builder
 from swarm_client.deploy.image.images import BuildFailed
 from swarm_client.deploy.plan.planning import make_plan
 from swarm_client.deploy.state import Image, State
 from swarm_client.project.builder import LocalEngine
-from swarm_client.resources.constraints import meets
+from swarm_client.resources.constraints import meets_constraints
 from tests.unit.api.kit import make_node
 from tests.unit.collection.test_history import shop  # noqa: F401
 
@@ -51,13 +51,13 @@ def reviewed(tmp_path):
             desired.builds[digest]["taken"] = {"platform": f"linux/{taken}"}
         images = {digest: {"Id": "1", "Os": "linux", "Architecture": built}} if built else {}
         state = State(
-            "s", manager="intel", nodes=nodes, built=images, build_platform=platforms.parsed(f"linux/{builder}")
+            "s", manager="intel", nodes=nodes, built=images, build_platform=platforms.parse_platform(f"linux/{builder}")
         )
         state = replace(
-            state, images={"web": Image("i@1" if built else "", platforms.of_build(digest, desired, state))}
+            state, images={"web": Image("i@1" if built else "", platforms.find_build_platforms(digest, desired, state))}
         )
         plan = make_plan(desired, state, options)
-        refusal = "".join(platforms.review(desired, state, options, plan))
+        refusal = "".join(platforms.review_platforms(desired, state, options, plan))
         return refusal, " ".join(plan.notes), plan.services["web"].spec
 
     return review
@@ -96,10 +96,10 @@ def test_a_service_without_replicas_needs_no_host(reviewed):
 def test_on_mixed_hosts_tasks_and_their_data_go_where_the_image_runs(reviewed, builder, host, other):
     refusal, notes, spec = reviewed([INTEL, ARM], builder)
     assert not refusal and "s_web runs only on linux/" in notes and f"{other} is linux/" in notes
-    suited = platforms.suited([INTEL, ARM], spec["TaskTemplate"]["Placement"]["Platforms"])
+    suited = platforms.select_suited_nodes([INTEL, ARM], spec["TaskTemplate"]["Placement"]["Platforms"])
     assert [it["ID"] for it in suited] == [host]
     refusal, _, spec = reviewed([INTEL, ARM], builder, volumes=["/srv:/srv"])
-    assert not refusal and former_host(spec) == host
+    assert not refusal and read_fixed_host(spec) == host
 
 
 PAIRS = """node.id:arm Node.Hostname:ARM node.role:worker node.platform.os:linux node.platform.arch:aarch64 node.other:a
@@ -111,7 +111,7 @@ node.labels.disk:ssd node.labels.Disk:ssd engine.labels.a:b node.ip:10.0.0.0/8 n
 def test_constraints_mean_what_they_mean_to_the_scheduler(pair, operator):
     constraints = [pair.replace(":", operator)]
     for one in (INTEL, ARM):
-        assert meets(one, constraints) == node_satisfies(constraints, msgspec.convert(one, Node))
+        assert meets_constraints(one, constraints) == node_satisfies(constraints, msgspec.convert(one, Node))
 
 
 LIMIT = {"CgroupParent": "/p", "Memory": 2**27, "Shortages": 1}
@@ -132,7 +132,7 @@ def build(host, answer, shortages=None):
         return arguments[1:-1]
 
     client = SimpleNamespace(post=post, get=lambda _path: {**LIMIT, "Shortages": shortages})
-    return limited(builder, client, host, warnings)("d", ["build", "-"]), "".join(warnings)
+    return limit_builder(builder, client, host, warnings)("d", ["build", "-"]), "".join(warnings)
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_a_build_without_a_limit_says_so(host, answer, options, warning):
 
 
 def test_only_a_build_that_lacked_memory_names_the_limit():
-    with pytest.raises(BuildFailed, match=r"limit of 128 MiB, which is what it could spare.*--builder local"):
+    with pytest.raises(BuildFailed, match=r"limit of 128 MiB.*available.*--builder local"):
         build(INTEL, LIMIT, shortages=2)
     with pytest.raises(BuildFailed, match=r"^failed$"):
         build(INTEL, LIMIT, shortages=1)
@@ -170,4 +170,4 @@ async def test_a_builder_that_is_down_is_named_in_plain_words(shop, monkeypatch)
 def test_an_empty_variable_does_not_choose_the_local_engine(monkeypatch):
     monkeypatch.setenv("SWARM_LOCAL_ENGINE", "")
     with pytest.raises(ClientError, match="SWARM_LOCAL_ENGINE is empty"):
-        LocalEngine().docker("version")
+        LocalEngine().run_docker("version")

@@ -335,7 +335,8 @@ def test_the_cluster_is_not_the_local_engine(project, variables, engine, monkeyp
         monkeypatch.setenv(name, value)
     command = ["docker", "context", "inspect", "--format={{.Endpoints.docker.Host}}"]  # it contacts no engine
     assert (
-        subprocess.check_output(command, env=LocalEngine(["tcp://manager:2375"])._find(), text=True).strip() == engine
+        subprocess.check_output(command, env=LocalEngine(["tcp://manager:2375"])._find_environment(), text=True).strip()
+        == engine
     )
 
 
@@ -344,7 +345,7 @@ def test_two_clones_of_a_commit_have_one_build(project, tmp_path):
         subprocess.run(["git", "-c", "user.name=u", "-c", "user.email=u@test", *arguments], cwd=folder, check=True)
 
     def digest(name):
-        return Context(str(tmp_path / name), "Dockerfile", b"", []).digest()
+        return Context(str(tmp_path / name), "Dockerfile", b"", []).compute_digest()
 
     for arguments in (["init"], ["add", "."], ["commit", "-m", "first"]):
         git(project, *arguments)
@@ -359,7 +360,7 @@ def test_the_umask_002_is_no_change_but_other_modes_are(tmp_path):
     def digest(folder_mode, file_mode):
         (tmp_path / "app").chmod(folder_mode)
         (tmp_path / "app/run").chmod(file_mode)
-        return Context(str(tmp_path), "Dockerfile", b"", []).digest()
+        return Context(str(tmp_path), "Dockerfile", b"", []).compute_digest()
 
     (tmp_path / "app").mkdir()
     (tmp_path / "app/run").write_text("x")
@@ -463,7 +464,7 @@ async def test_the_platform_option_builds_only_if_the_image_has_another_one(
 async def test_a_platform_that_cannot_be_built_for_is_refused(deploy):
     for platform in ("amd64", "linux/amd46", "linux/amd64,linux/arm64"):
         assert "is not a platform" in await deploy("--platform", platform, code=1)
-    assert "cannot go with --no-build" in await deploy("--platform", "linux/amd64", "--no-build", code=1)
+    assert "with --no-build" in await deploy("--platform", "linux/amd64", "--no-build", code=1)
 
 
 async def test_the_module_plans_for_its_platform(swarm, project, tmp_path):

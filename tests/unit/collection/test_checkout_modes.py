@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 
 WEB = {"build": "app", "volumes": ["./conf:/conf", "./static:/static"], "labels": {"swarm.volumes.content": "/static"}}
 COMMIT = """git init -q origin; cd origin
@@ -33,8 +33,8 @@ def clone(tmp_path):
 def list_modes(folder):
     """Return the modes in each archive, by its digest."""
     modes = {}
-    for digest, build in translate(
-        load(Request([{"services": {"web": WEB}}], str(folder), "s"), Findings())
+    for digest, build in translate_project(
+        load_project(Request([{"services": {"web": WEB}}], str(folder), "s"), Findings())
     ).builds.items():
         build.context.pack(packed := io.BytesIO())
         with tarfile.open(fileobj=io.BytesIO(packed.getvalue())) as archive:

@@ -16,7 +16,7 @@ from swarm_cli.main import main, parser
 from swarm_client.api.errors import ClientError
 from swarm_client.transport import clusters
 from swarm_client.transport.target import find_target
-from swarm_client.transport.tunnel import login_of
+from swarm_client.transport.tunnel import parse_ssh_login
 from tests.support.deploying import environment
 
 ROOT = Path(__file__).parents[3]
@@ -67,8 +67,8 @@ def test_docker_settings_come_before_the_remembered_cluster_unless_they_mean_a_l
     def first(name=None):
         return find_target(None, None, name).endpoints[0].url
 
-    clusters.remember(clusters.load("mine"), ["ssh://mine.test"])
-    clusters.use("mine")
+    clusters.store_managers(clusters.load_cluster("mine"), ["ssh://mine.test"])
+    clusters.set_current_cluster("mine")
     (tmp_path / "config.json").write_text('{"currentContext": "c"}')
     for url, chosen in ((f"unix://{tmp_path}/desktop.sock", "ssh://mine.test"), ("ssh://far.test", "ssh://far.test")):
         context = Context("c", tmp_path)
@@ -82,11 +82,11 @@ def test_docker_settings_come_before_the_remembered_cluster_unless_they_mean_a_l
 
 
 def test_an_address_becomes_arguments_of_ssh():
-    assert login_of("ssh://joe@Prod:2222") == ["-l", "joe", "-p", "2222", "--", "Prod"]
-    assert login_of("ssh://[2001:db8::1]/run/a.sock") == ["--", "2001:db8::1"]
+    assert parse_ssh_login("ssh://joe@Prod:2222") == ["-l", "joe", "-p", "2222", "--", "Prod"]
+    assert parse_ssh_login("ssh://[2001:db8::1]/run/a.sock") == ["--", "2001:db8::1"]
     for url in ("ssh://", "ssh://a:b", "ssh://a:b@c", "host"):
         with pytest.raises(ClientError, match="is not ssh"):
-            login_of(url)
+            parse_ssh_login(url)
 
 
 @pytest.mark.parametrize("line", ["-p a history", "-p a rollback", "-p a run web", "volume export a b"])

@@ -7,12 +7,12 @@ import textwrap
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.build_context import (
     is_excluded,
-    rules_of,
+    parse_ignore_rules,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import completed
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import complete_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import Request, load
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import Request, load_project
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate_project
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.variables import substitute_variables
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import full_params
 
@@ -42,7 +42,7 @@ class Folder:
         findings = Findings()
         self.warnings = findings.warnings
         request = Request(paths, str(self.path), "shop", variables, profiles, stack_file)
-        self.found = translate(load(request, findings))
+        self.found = translate_project(load_project(request, findings))
         return self.found.desired
 
     def stack(self, *texts, **variables):
@@ -229,7 +229,9 @@ def test_files_and_name_are_found_as_compose_finds_them(folder):
     start = folder.write("My App/src/main.py", "").parent
 
     def found(**variables):
-        project = load(completed(Request([], "", variables=variables), str(start), [], Findings()), Findings())
+        project = load_project(
+            complete_request(Request([], "", variables=variables), str(start), [], Findings()), Findings()
+        )
         return project.name, project.document["services"]["web"].get("image"), project.inactive
 
     folder.write("My App/.env", "TAG=1")
@@ -530,7 +532,7 @@ def test_a_build_changes_only_with_what_it_can_see(folder):
 )
 def test_dockerignore(rules, kept):
     paths = ["a.md", "docs/b.md", "docs/keep/c.txt", "src/d.py"]
-    assert [path for path in paths if not is_excluded(path, rules_of(rules))] == kept.split()
+    assert [path for path in paths if not is_excluded(path, parse_ignore_rules(rules))] == kept.split()
 
 
 @pytest.mark.parametrize(
@@ -575,7 +577,7 @@ def test_without_a_compose_file_the_error_names_those_with_other_names(tmp_path,
     for name in (*names, "composer.yml", "compose.yaml.bak", "mkdocs.yml"):
         (project / name).touch()
     with pytest.raises(ComposeError, match=r"-f FILE.*COMPOSE_FILE") as error:
-        completed(Request([], str(project)), str(tmp_path), (), Findings())
+        complete_request(Request([], str(project)), str(tmp_path), (), Findings())
     paths = [str((project / name).relative_to(tmp_path)) for name in names]
     assert f": {', '.join(paths)}. " in str(error.value)
 
@@ -583,5 +585,5 @@ def test_without_a_compose_file_the_error_names_those_with_other_names(tmp_path,
 @pytest.mark.parametrize("subfolder", ["", "missing"])
 def test_without_any_compose_file_the_error_names_only_the_folder(tmp_path, subfolder):
     with pytest.raises(ComposeError, match=re.escape(str(tmp_path / subfolder))) as error:
-        completed(Request([], str(tmp_path / subfolder)), str(tmp_path), (), Findings())
+        complete_request(Request([], str(tmp_path / subfolder)), str(tmp_path), (), Findings())
     assert "COMPOSE_FILE" not in str(error.value)

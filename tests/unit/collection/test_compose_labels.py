@@ -3,8 +3,8 @@
 import pytest
 
 from swarm_client.compose.nodes import ComposeError, Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.rules.label_rules import Place
 from swarm_client.rules.label_table import TABLE
 
@@ -21,7 +21,9 @@ def read(service, stack_file=False, folder="/project", **top):
     """Return the options of the service, and the warnings. A second service shares the project's objects."""
     document = {"services": {"web": {"image": "i", **service}, "db": {"image": "i"}}, **top}
     findings = Findings()
-    found = translate(load(Request([document], str(folder), "s", {"KEY": "k"}, stack_file=stack_file), findings))
+    found = translate_project(
+        load_project(Request([document], str(folder), "s", {"KEY": "k"}, stack_file=stack_file), findings)
+    )
     return found.desired["services"]["web"], findings.warnings
 
 

@@ -15,11 +15,11 @@ import pytest
 from swarm_cli.main import main
 from swarm_cli.output import Output
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.progress import FAILED, LIVE, READY, UP, WORKING, Status, Watch
-from swarm_client.project.plan_text import plan_lines
+from swarm_client.project.plan_text import format_plan
 from swarm_client.transport.endpoint import find_endpoint
 from tests.support.deploying import environment
 from tests.support.waiting import until
@@ -86,7 +86,7 @@ def tasks(*states):
 )
 def test_the_state_of_a_service(found, states, changed, at_once, later):
     watch = Watch(changed, frozenset())
-    assert [watch.status(found, tasks(*states), NODES, now).state for now in (100, 110)] == [at_once, later]
+    assert [watch.compute_status(found, tasks(*states), NODES, now).state for now in (100, 110)] == [at_once, later]
 
 
 @pytest.fixture
@@ -106,7 +106,7 @@ def project(tmp_path, monkeypatch):
 def stack(module, project):
     async def run(mode="compose", **more):
         request = Request([str(project / "compose.yaml")], str(project), "shop", stack_file=mode == "stack")
-        found = translate(load(request, Findings()))
+        found = translate_project(load_project(request, Findings()))
         given = {"desired": found.desired, "contents": found.contents, "wait": False}
         return await module("swarm_stack", name="shop", mode=mode, definition={"x": 1}, **given, **more)
 
@@ -203,7 +203,7 @@ def test_without_a_terminal_only_changes_are_printed_and_logs_stay_text():
 
 
 def test_an_empty_plan_says_so():
-    assert plan_lines(Plan()) == ["  no changes"]
+    assert format_plan(Plan()) == ["  no changes"]
 
 
 def test_the_page_of_keys_is_current():

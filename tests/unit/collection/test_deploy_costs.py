@@ -12,9 +12,9 @@ import pytest
 
 from swarm_agent.api import image_copies
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import load
+from swarm_client.compose.project import load_project
 from swarm_client.compose.request import Request
-from swarm_client.compose.translation import translate
+from swarm_client.compose.translation import translate_project
 from swarm_client.project import folder_layers
 from tests.support.deploying import environment
 from tests.support.labkit import run
@@ -110,7 +110,7 @@ def test_an_edit_reads_each_file_once_and_sends_one(project, monkeypatch, mount)
 
     def read_folder():
         request = Request([str(project / "compose.yaml")], str(project), "shop")
-        (build,) = translate(load(request, Findings())).builds.values()
+        (build,) = translate_project(load_project(request, Findings())).builds.values()
         return build.context
 
     deployed, before = folder_layers.FolderLayer("", read_folder().listing, 900), pages[7].stat()

@@ -20,7 +20,7 @@ async def take(swarm, monkeypatch):
     async def run(stack="shop", timeout=60):
         held = contextlib.ExitStack()
         opened.callback(held.close)
-        taking = lock.locked(Client(str(swarm.path)), stack, timeout, run.told.append)
+        taking = lock.hold_lock(Client(str(swarm.path)), stack, timeout, run.told.append)
         return await asyncio.to_thread(held.enter_context, taking), lambda: asyncio.to_thread(held.close)
 
     opened, run.told = contextlib.ExitStack(), []
@@ -34,7 +34,7 @@ async def test_a_second_run_of_the_same_user_says_who_has_the_lock_and_waits(tak
     second = asyncio.create_task(take())
     [message] = await until(lambda: take.told)
     assert (
-        message.startswith(f"{lock.this_user()} (process {os.getpid()}) has been deploying shop since 2")
+        message.startswith(f"{lock.identify_user()} (process {os.getpid()}) has been deploying shop since 2")
         and not second.done()
     )
     await release()

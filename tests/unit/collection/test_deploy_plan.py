@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from swarm_client.deploy.changes import CreateNetwork, Repeat
-from swarm_client.deploy.data.storage import former_host
+from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options
-from swarm_client.deploy.plan.planning import labels_above_level, make_plan
+from swarm_client.deploy.plan.planning import check_label_levels, make_plan
 from swarm_client.deploy.progress import READY, WORKING, Status
-from swarm_client.deploy.rollout.rolling import awaited
+from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
 from swarm_client.deploy.state import Image, State
 from swarm_client.operations.availability import list_pinned_guests
 
@@ -35,7 +35,8 @@ def deployed(services, status="running", level=4, **more):
         EMPTY,
         all_services=[{"ID": it.name, "Spec": it.spec} for it in plan.services.values()],
         tasks=[
-            {**task, "ServiceID": it.name, "NodeID": former_host(it.spec) or "host2"} for it in plan.services.values()
+            {**task, "ServiceID": it.name, "NodeID": read_fixed_host(it.spec) or "host2"}
+            for it in plan.services.values()
         ],
         networks={it.name: {"Id": it.name, **it.request} for it in plan.changes if isinstance(it, CreateNetwork)},
     )
@@ -47,7 +48,7 @@ def on(host, *mounts):
 
 def hosts(plan):
     assert plan.refusals == []
-    return {short: former_host(change.spec) for short, change in plan.services.items()}
+    return {short: read_fixed_host(change.spec) for short, change in plan.services.items()}
 
 
 def having(name, *hosts, **settings):
@@ -162,7 +163,7 @@ def test_data_that_a_changed_mount_leaves_behind_is_named():
 def test_only_a_plain_dependency_is_met_by_a_start():
     needs = {"db": {}, "setup": {"db": "running"}, "api": {"db": "healthy"}, "web": {"api": "running"}}
     statuses = {"db": Status(WORKING, "", started=True), "api": Status(READY, "")}
-    assert [awaited(name, needs, statuses) for name in ("setup", "api", "web")] == [[], ["db"], ["db"]]
+    assert [list_unmet_dependencies(name, needs, statuses) for name in ("setup", "api", "web")] == [[], ["db"], ["db"]]
 
 
 def test_a_new_label_is_refused_if_the_agents_would_ignore_it():
@@ -170,7 +171,7 @@ def test_a_new_label_is_refused_if_the_agents_would_ignore_it():
     desired = Desired("s", contents={}, **translated(services))
     for level, count in ((3, 1), (4, 0)):
         state = replace(EMPTY, level=level)
-        assert len(labels_above_level(desired, state, planned(services, state))) == count
+        assert len(check_label_levels(desired, state, planned(services, state))) == count
 
 
 def test_a_dot_in_the_key_of_a_network_becomes_a_dash():

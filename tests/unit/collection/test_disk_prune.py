@@ -74,7 +74,7 @@ def test_replaced_data_is_not_shown_as_redundant():
 )
 def test_data_that_a_restore_has_replaced_goes_only_by_name(monkeypatch, volume, ids, deleted):
     copies = [{"ID": it, "Standing": it, "Volume": "db"} for it in ("moved", "replaced")]
-    monkeypatch.setattr(disks, "_call", lambda *_: copies)
+    monkeypatch.setattr(disks, "_call_api", lambda *_: copies)
     assert [it["ID"] for it in disks.plan_prune(None, "b", volume, ids, last_copy=False).delete] == deleted
 
 

@@ -23,7 +23,7 @@ from swarm_client.operations import availability as guards
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport import clusters
 from swarm_client.transport.endpoint import Endpoint
-from swarm_client.transport.manager import connect
+from swarm_client.transport.manager import connect_manager
 from swarm_client.transport.target import Target
 from tests.unit.api.kit import make_node
 
@@ -43,9 +43,9 @@ WANTED = ("swarm_drain_timeout", "swarm_drop_writes", "swarm_router_notice")
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    clusters.write(clusters.load("live").inventory, HOSTS)
-    clusters.remember(clusters.load("live"), ["ssh://127.0.0.1:1"])
-    return clusters.load("live")
+    clusters.write_file(clusters.load_cluster("live").inventory, HOSTS)
+    clusters.store_managers(clusters.load_cluster("live"), ["ssh://127.0.0.1:1"])
+    return clusters.load_cluster("live")
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ async def user(upgraded, cluster, monkeypatch, capsys):
         tx.create(make_node(THIRD, "third"))
 
     async def run(line, code=0, variables="", hosts=HOSTS):
-        clusters.write(cluster.inventory, f"{hosts}all:\n  vars: {{{variables} }}\n")
+        clusters.write_file(cluster.inventory, f"{hosts}all:\n  vars: {{{variables} }}\n")
         ended = await asyncio.to_thread(main, ["--cluster", "live", "host", *line.split()])
         text = "".join(capsys.readouterr())
         assert ended == code, text
@@ -72,7 +72,9 @@ async def user(upgraded, cluster, monkeypatch, capsys):
     await upgraded.store.update(fill)
     plays = []
     monkeypatch.setattr(Operation, "play", lambda _self, name, **variables: plays.append((name, variables)))
-    monkeypatch.setattr(availability, "connect", lambda _it: connect(Target((Endpoint(f"unix://{upgraded.path}"),))))
+    monkeypatch.setattr(
+        availability, "connect_manager", lambda _it: connect_manager(Target((Endpoint(f"unix://{upgraded.path}"),)))
+    )
     return SimpleNamespace(run=run, drained=drained, plays=plays)
 
 
@@ -107,7 +109,7 @@ async def test_a_dead_host_is_found_by_its_name_and_an_unknown_one_is_refused(us
     ("flag", "variables"), [("--drop-writes", "swarm_drop_writes: no"), ("", "swarm_drop_writes: yes")]
 )
 async def test_written_files_are_dropped_only_with_consent(user, monkeypatch, flag, variables):
-    monkeypatch.setattr(guards, "losses_on", lambda _client, _node: ["web has written /site/a"])
+    monkeypatch.setattr(guards, "describe_drain_losses", lambda _client, _node: ["web has written /site/a"])
     assert "add --drop-writes" in await user.run("drain second", 1)
     assert await user.drained() == []
     assert "warning: web has written /site/a" in await user.run(f"drain second {flag}", variables=variables)
@@ -172,7 +174,7 @@ async def test_the_playbook_runs_if_the_login_opens_no_socket(user, monkeypatch)
     def refuse(_target):
         raise ClientError("this user may not open the socket")
 
-    monkeypatch.setattr(availability, "connect", refuse)
+    monkeypatch.setattr(availability, "connect_manager", refuse)
     assert "may not open" in await user.run("activate second --timeout 7")
     [(_name, given)] = user.plays
     assert (given["swarm_availability"], given["swarm_drain_timeout"], given["drain_checks_services"]) == (
@@ -204,7 +206,7 @@ def test_hosts_that_differ_are_left_to_the_playbook():
     ],
 )
 def test_only_ansible_reads_an_inventory_that_is_not_plain(cluster, text):
-    clusters.write(cluster.inventory, text)
+    clusters.write_file(cluster.inventory, text)
     assert described.plain(cluster.inventory, WANTED) is None
 
 
@@ -212,13 +214,13 @@ def test_ansible_reads_what_the_plain_reader_does_and_also_files_templates_and_v
     text = inventory.new("live", True).replace("workers:\n", "workers:\n  vars: {swarm_drain_timeout: 9}\n")
     text = inventory.with_host(text, "managers", "one", {"ansible_host": "::1", "ansible_user": "me"})
     text = inventory.with_host(text, "workers", "two", {"swarm_drop_writes": True, "swarm_router": False})
-    clusters.write(cluster.inventory, inventory.with_host(text, "workers", "three", {}))
+    clusters.write_file(cluster.inventory, inventory.with_host(text, "workers", "three", {}))
     plain = described.plain(cluster.inventory, WANTED)
 
-    clusters.write(tmp_path / "password", "secret")
+    clusters.write_file(tmp_path / "password", "secret")
     monkeypatch.setenv("ANSIBLE_VAULT_PASSWORD_FILE", str(tmp_path / "password"))
     hidden = VaultLib().encrypt("half: 15\nswarm_router_notice: '{{ half * 2 }}'\n", VaultSecret(b"secret"))
-    clusters.write(cluster.inventory.with_name("host_vars") / "three.yml", hidden.decode())
+    clusters.write_file(cluster.inventory.with_name("host_vars") / "three.yml", hidden.decode())
     with operate(cluster, Output(sys.stdout, sys.stderr), "reading") as operation:
         read = operation.describe(*WANTED)
 

@@ -32,7 +32,7 @@ def test_joined_layers_keep_the_new_time_of_a_file_that_was_changed_back():
 
 def test_a_layer_lists_what_it_has_even_if_a_file_changes_meanwhile(tmp_path):
     (tmp_path / "page").write_text("hashed")
-    content = Content.of(str(tmp_path), ["data/db"], [], 0)
+    content = Content.from_source(str(tmp_path), ["data/db"], [], 0)
     paths = sorted(content.listing)
     (tmp_path / "page").write_text("packed")
     diff_id = write_layer(layer := io.BytesIO(), content, paths, 0)

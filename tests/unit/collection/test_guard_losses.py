@@ -45,7 +45,7 @@ def spec(labels):
     ],
 )
 def test_a_guard_is_lost_where_an_address_is_served_without_it(before, after, lost):
-    assert guards.lost(spec(before), spec(after)) == [f"swarm.http.{text}" for text in lost]
+    assert guards.find_lost_guards(spec(before), spec(after)) == [f"swarm.http.{text}" for text in lost]
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
@@ -96,7 +96,7 @@ async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_after_a_failure(
     output = (await command("--dry-run"))[1]
     assert "shop_app serves a.test/admin without its guard until service shop_admin has that route" in output
     assert "loses the guard" not in output
-    monkeypatch.setattr(Watch, "status", lambda *_: Status(READY, ""))
+    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr(Services, "send", refuse_new)
     assert "shop_app has lost the guard swarm.http.routes.admin.allow at a.test/admin" in (await command())[1]
 
@@ -125,7 +125,7 @@ async def test_a_moving_path_never_lacks_its_guard(upgraded, project, command, m
     def look(_changes):
         holders.append(getattr(route_owner(upgraded.store.view(), "a.test", "/admin"), "spec", None))
 
-    monkeypatch.setattr(Watch, "status", status)
+    monkeypatch.setattr(Watch, "compute_status", status)
     monkeypatch.setattr(run, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(run, "await_spares", lambda *_: [])  # no leader copies images here
     write_move(project, False)
@@ -157,10 +157,10 @@ async def test_a_plan_warns_if_a_third_service_gets_a_guarded_path_meanwhile(upg
 async def test_an_older_cluster_gets_a_warning_about_what_its_guards_lack(
     upgraded, project, stack, command, monkeypatch, level
 ):
-    monkeypatch.setattr(volumes, "level_of", lambda _client: level)
+    monkeypatch.setattr(volumes, "read_feature_level", lambda _client: level)
     labels = spec(f"{ADMIN} routes.api.path=/api routes.api.strip_path=true")["Labels"]
     (project / "compose.yaml").write_text(json.dumps({"services": {"app": {"image": "app:1", "labels": labels}}}))
-    texts = ("cannot check the ways around the guards of shop_app", "a stripped route of shop_app may lead")
+    texts = ("bypass the guards of shop_app", "a stripped route of shop_app may lead")
     for _changes in (True, False):
         code, output = await command("--dry-run")
         assert code == 0 and [text in output for text in texts] == [level == levels.V0_6] * 2, output
@@ -170,8 +170,10 @@ async def test_an_older_cluster_gets_a_warning_about_what_its_guards_lack(
 async def test_a_label_that_an_older_agent_does_not_know_is_refused_for_its_level(
     upgraded, project, command, monkeypatch
 ):
-    monkeypatch.setattr(volumes, "level_of", lambda _client: levels.V0_6)
-    monkeypatch.setattr(reviewing, "refusals_of", lambda *_: ["label swarm.http.pass_preflight is not known here; use"])
+    monkeypatch.setattr(volumes, "read_feature_level", lambda _client: levels.V0_6)
+    monkeypatch.setattr(
+        reviewing, "find_cluster_refusals", lambda *_: ["label swarm.http.pass_preflight is not known here; use"]
+    )
     (project / "compose.yaml").write_text(GUARDED.replace("allow: 192.0.2.1", "pass_preflight: 'true'"))
     code, output = await command("--dry-run")
     assert code and "needs feature level 5" in output and "not known" not in output

@@ -16,8 +16,8 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_cli.main import main
 from swarm_cli.project import rollback
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.progress import READY, Status, Watch
 from tests.support.labkit import run
 from tests.unit.api.kit import make_node
@@ -66,7 +66,7 @@ def shop(upgraded, tmp_path, monkeypatch, capsys):
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    monkeypatch.setattr(Watch, "status", lambda *_: Status(READY, ""))
+    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr("swarm_client.deploy.run.SETTLE_SECONDS", 0)
     monkeypatch.setattr(safety, "_state", lambda *_: (safety.CopyState.SAFE, ""))
     monkeypatch.setattr(rollback, "is_available", lambda _client, image: image != "web:lost")
@@ -128,7 +128,7 @@ async def test_the_module_records_its_deployments(shop, module, mode):
     for version, check in ((1, False), (2, False), (2, False), (3, True)):
         shop.write(version)
         request = Request([str(shop.folder / "compose.yaml")], str(shop.folder), "shop", stack_file=mode == "stack")
-        found = translate(load(request, Findings()))
+        found = translate_project(load_project(request, Findings()))
         given = {"desired": found.desired, "contents": found.contents, "wait": False, "origin": {"User": "ci"}}
         await module("swarm_stack", check=check, name="shop", mode=mode, definition={"x": 1}, versioned=True, **given)
     assert await shop.history("User") == ["ci", "ci"]
@@ -275,7 +275,7 @@ async def test_a_rollback_waits_until_the_routers_have_its_routes(shop, monkeypa
     answers = [{**route, "State": "pending", "Problems": ["old guards"]}, {**route, "State": "ready", "Problems": []}]
     module = "swarm_client.deploy.run"
     monkeypatch.setattr(f"{module}.SETTLE_SECONDS", 20)
-    monkeypatch.setattr(f"{module}.route_list", lambda _client: {"Routes": [answers.pop(0)]})
+    monkeypatch.setattr(f"{module}.read_routes", lambda _client: {"Routes": [answers.pop(0)]})
     assert "old guards" not in await shop("rollback --yes") and not answers
 
 

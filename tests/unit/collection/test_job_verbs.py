@@ -8,7 +8,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.backups.cluster_state import plan_in
+from swarm_agent.manager.backups.cluster_state import read_state_plan
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model import times
@@ -153,7 +153,7 @@ async def test_a_zone_must_exist_and_needs_the_level(shop):  # noqa: F811
     assert "needs feature level 6" in await shop("deploy", code=1)
     labels = {"swarm.backup.repository": "cluster", "swarm.backup.password": "key", "swarm.backup.schedule": SCHEDULE}
     with pytest.raises(FailedPrecondition, match="time zone"):
-        plan_in(shop.door.store.view(), labels)
+        read_state_plan(shop.door.store.view(), labels)
 
 
 async def test_a_job_that_comes_back_has_its_earlier_runs(cli):

@@ -6,8 +6,8 @@ import pytest
 
 from swarm_agent.model.objects import Service
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from tests.unit.api.keyed_kit import open_keyed
 
 
@@ -34,7 +34,9 @@ async def key_socket(upgraded):
 
 async def test_a_stack_file_that_the_key_may_not_deploy_changes_nothing(upgraded, key_socket, module, tmp_path):
     services = {"first": {"image": "alpine"}, "second": {"image": "alpine", "volumes": ["/srv:/srv"]}}
-    found = translate(load(Request([{"services": services}], str(tmp_path), "shop", stack_file=True), Findings()))
+    found = translate_project(
+        load_project(Request([{"services": services}], str(tmp_path), "shop", stack_file=True), Findings())
+    )
     given = {"desired": found.desired, "contents": {}, "wait": False, "socket": key_socket}
     result = await module("swarm_stack", name="shop", definition={"x": 1}, **given)
     assert "--allow bind=/srv" in result["msg"] and not upgraded.store.view().by_name(Service, "shop_first")

@@ -98,7 +98,7 @@ async def test_a_lost_host_fails_a_search_and_gets_the_purge_when_it_returns(sho
 
 
 async def test_an_older_cluster_says_what_it_cannot_search(shop, host, monkeypatch):
-    monkeypatch.setattr("swarm_cli.project.logs.level_of", lambda _: 5)
+    monkeypatch.setattr("swarm_cli.project.logs.read_feature_level", lambda _: 5)
     assert "only the tasks of" in await shop("logs --grep web")
     assert "needs release 0.8" in await shop("logs --requests", code=1)
 

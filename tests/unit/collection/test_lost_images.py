@@ -22,7 +22,7 @@ def loaded(monkeypatch):
         return {"Descriptor": {"digest": images[name]}} if name in images else {}
 
     monkeypatch.setattr(Services, "_ask_registry", ask_registry)
-    monkeypatch.setattr(NewImages, "_replaces", lambda *_: False)
+    monkeypatch.setattr(NewImages, "_replaces_image", lambda *_: False)
     monkeypatch.setattr(lost, "is_available", lambda _client, image: image.partition("@")[2] in images.values())
     return images
 

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.model.volume.volumes import Volume
 from swarm_client.deploy.checks.mounted_env import read_entries
-from swarm_client.deploy.data.project_folders import volume_of
+from swarm_client.deploy.data.project_folders import name_folder_volume
 from swarm_client.deploy.progress import FAILED, Status, Watch
 
 from .test_history import shop  # noqa: F401
@@ -131,7 +131,7 @@ async def test_a_rotation_counts_although_its_deployment_has_failed(shop, team, 
         await shop("deploy")
     team.enter("admin", "PW=hunter2")
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "status", lambda *_: Status(FAILED, "it ended"))
+        patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
         await shop("deploy", code=1)
     for _attempt in range(2):
         team.enter("colleague")
@@ -182,7 +182,7 @@ async def test_uncommitted_changes_of_another_checkout_get_a_warning(shop, team)
 async def test_a_project_with_data_is_not_sent_to_an_abandoned_volume(shop):
     shop.write(1, volumes=["../uploads:/u"])
     await shop("deploy")
-    names = {volume_of(stack, "../uploads") for stack in ("shop", "blog")}
+    names = {name_folder_volume(stack, "../uploads") for stack in ("shop", "blog")}
     names -= {it.name for it in shop.door.store.view().all(Volume)}
     await shop.door.store.update(lambda tx: [tx.create(Volume(id=name, name=name)) for name in names])
     assert "external: true" not in await shop("deploy --dry-run")

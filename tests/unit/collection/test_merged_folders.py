@@ -20,15 +20,15 @@ from swarm_agent.worker.merged_volume import MergedVolume
 from swarm_agent.worker.trees import RECORD, Tree
 from swarm_client.api.errors import ApiError
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.data import folder_reading, merges, writes
-from swarm_client.deploy.data.project_folders import labels_on, version_of
+from swarm_client.deploy.data.project_folders import parse_files_version, read_mount_labels
 from swarm_client.deploy.deployed import plan_restart
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.planning import make_plan
 from swarm_client.deploy.rollback import plan_rollback
-from swarm_client.deploy.state import FILES, Image, mounts_in
+from swarm_client.deploy.state import FILES, Image, list_mounts
 from tests.support.folder_story import PATHS, STEPS, Story
 
 from .test_deploy_plan import EMPTY
@@ -67,8 +67,8 @@ class World:
 
     def plan(self, **options):
         state = replace(self.state, images=dict.fromkeys(self.services, Image("i", folders=[])))
-        project = load(Request([{"services": self.services}], str(self.folder), "s"), Findings())
-        found = translate(project, lambda read_only: folder_reading.recall(self, state, read_only))
+        project = load_project(Request([{"services": self.services}], str(self.folder), "s"), Findings())
+        found = translate_project(project, lambda read_only: folder_reading.read_folder_kinds(self, state, read_only))
         for digest, build in found.builds.items():
             build.context.pack(packed := io.BytesIO())
             with tarfile.open(fileobj=io.BytesIO(packed.getvalue())) as archive:
@@ -96,9 +96,9 @@ class World:
         return "\n".join(plan.refusals)
 
     def shortfalls(self):
-        wanted = merges.wanted_versions(list(self.specs.values()))
-        files = folder_reading.volume_files(self, self.state, wanted)
-        return list(merges.shortfalls(wanted, replace(self.state, volume_files=files)))
+        wanted = merges.collect_wanted_versions(list(self.specs.values()))
+        files = folder_reading.read_volume_files(self, self.state, wanted)
+        return list(merges.describe_missing_files(wanted, replace(self.state, volume_files=files)))
 
     def number(self):
         return len(self.history)
@@ -109,15 +109,15 @@ class World:
             for name, it in self.history[number - 1].items()
         }
         plan = plan_rollback(
-            replace(self.state, volume_files=folder_reading.volume_files(self, self.state, ["s.www"])), kept
+            replace(self.state, volume_files=folder_reading.read_volume_files(self, self.state, ["s.www"])), kept
         )
         assert plan.refusals == []
         self.apply(plan)
 
     def restart(self, name="s_web"):
-        for mount in filter(is_merged, msgspec.convert(mounts_in(self.specs[name]), list[Mount])):
+        for mount in filter(is_merged, msgspec.convert(list_mounts(self.specs[name]), list[Mount])):
             self.volume.mkdir(exist_ok=True)
-            source = Tree(self.top / version_of(files_of(mount)) / "content")
+            source = Tree(self.top / parse_files_version(files_of(mount)) / "content")
             if (volume := MergedVolume(self.volume)).is_due(name, mount):
                 volume.bring(name, mount, source, source.listing() if files_of(mount) else {}, None)
 
@@ -140,7 +140,7 @@ class World:
         return {str(it.relative_to(self.volume)): it.read_text() for it in files}
 
     def mount(self, name="s_web"):
-        [mount] = mounts_in(self.specs[name])
+        [mount] = list_mounts(self.specs[name])
         return mount
 
 
@@ -206,7 +206,9 @@ def test_a_rollback_undoes_the_files_that_only_a_failed_migration_has_brought(wo
     world.deploy()
     world.edit("page", "2")
     world.apply(world.plan(), only="migrate")
-    assert folder_reading.after_failure(world, *world.planned_from) == ["./www has the new files for: migrate, web"]
+    assert folder_reading.describe_folder_versions(world, *world.planned_from) == [
+        "./www has the new files for: migrate, web"
+    ]
     world.restart()
     assert world.files() == {"page": "2"}
     world.rollback(1)
@@ -248,7 +250,7 @@ def test_ro_frees_a_service_unless_its_volume_has_writes(world, has_written, kin
         world.task_writes("upload", "x")
     world.services = {"web": {**WEB, "volumes": ["./www:/www:ro"]}}
     plan = world.plan()
-    assert [it["Type"] for it in mounts_in(plan.services["web"].spec)] == [kind]
+    assert [it["Type"] for it in list_mounts(plan.services["web"].spec)] == [kind]
     assert ("./www stays in volume s.www" in " ".join(plan.notes)) is has_written
 
 
@@ -261,8 +263,8 @@ def test_a_command_stops_before_it_drops_writes_to_content(world):
     world.deploy()
     world.written = ["/www/cache/a"]
     assert world.plan().refusals == []
-    state = replace(world.state, written=folder_reading.written_files(world, world.state, {}))
-    assert "/www/cache/a" in writes.refusals(state, plan_restart(state, []))[0]
+    state = replace(world.state, written=folder_reading.read_written_files(world, world.state, {}))
+    assert "/www/cache/a" in writes.find_refusals(state, plan_restart(state, []))[0]
     world.edit("page", "2")
     assert "`swarm.volumes.merged: /www`" in world.plan().refusals[0]
     assert "/www/cache/a" in world.plan(drop_writes=True).warnings[-1]
@@ -279,11 +281,11 @@ def test_another_kind_takes_over_the_tasks_files_and_a_rollback_keeps_the_volume
     plan = world.plan()
     assert plan.refusals == [] and plan.needs["first"] == {"web": "healthy"}
     world.apply(plan)
-    assert labels_on(world.mount())["swarm.volumes.folder"] == "/www"
+    assert read_mount_labels(world.mount())["swarm.volumes.folder"] == "/www"
     world.volume.mkdir(exist_ok=True)
     world.rollback(1)
     assert world.mount()["Source"] == "s.www"
-    assert labels_on(world.mount()).get(FILES) == (content if kind == "merged" else None)
+    assert read_mount_labels(world.mount()).get(FILES) == (content if kind == "merged" else None)
 
 
 def test_a_deployed_data_folder_gets_no_files_until_its_label_says_so(world):

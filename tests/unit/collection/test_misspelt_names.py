@@ -75,7 +75,7 @@ def test_an_answer_without_fields_loses_only_its_own_code():
 @pytest.mark.parametrize("tty", [False, True])
 def test_an_incomplete_log_is_a_problem_and_no_line(tty, monkeypatch):
     class Stream:
-        def frames(self, tty):
+        def read_frames(self, tty):
             yield 1 if tty else log_streams.SYSTEM, incomplete(["node a is not available"])
 
         def close(self):

@@ -14,8 +14,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.local_node import re
 
 from swarm_client.api import client
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from tests.unit.api.kit import CLUSTER_ID, Door, make_node
 
 from .conftest import Module, run_module
@@ -190,7 +190,9 @@ def stack(module: Module) -> Module:
 
     async def run(text: str = COMPOSE, *, password: str = "s3cret", check: bool = False, **more: Any) -> dict[str, Any]:
         files = {"/shop.yml": text.encode(), "/password": password.encode()}
-        found = translate(load(Request(["/shop.yml"], "/", "shop", stack_file=True, read=files.get), Findings()))
+        found = translate_project(
+            load_project(Request(["/shop.yml"], "/", "shop", stack_file=True, read=files.get), Findings())
+        )
         return await module("swarm_stack", check=check, name="shop", definition={"x": 1}, desired=found.desired,
                             contents=found.contents, wait=False, **more)  # fmt: skip
 

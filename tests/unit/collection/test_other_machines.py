@@ -12,14 +12,14 @@ import swarm_client
 from swarm_agent.model.objects import Config
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.compose.finding import completed
+from swarm_client.compose.finding import complete_request
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
+from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.stand_ins import quote_value
-from swarm_client.compose.translation import translate
-from swarm_client.compose.variables import env_file
-from swarm_client.deploy.data.project_folders import volume_of
-from swarm_client.project.origin import origin_of
+from swarm_client.compose.translation import translate_project
+from swarm_client.compose.variables import parse_env_file
+from swarm_client.deploy.data.project_folders import name_folder_volume
+from swarm_client.project.origin import read_origin
 from swarm_client.resources.stack_variables import Stored
 
 from .test_env_verb import ODD
@@ -73,7 +73,7 @@ async def refuse(shop, line="deploy"):
 def read_mounted(shop):
     [mounted] = [it for it in shop.spec().task_template.container_spec.configs if it.file.name == "/app/.env"]
     data = base64.b64decode(shop.door.store.view().get(Config, mounted.config_id).spec.data)
-    return env_file(data, ".env", {}, Findings())
+    return parse_env_file(data, ".env", {}, Findings())
 
 
 async def test_all_reasons_come_at_once_with_their_remedies(shop, team):
@@ -214,8 +214,10 @@ async def test_the_module_with_a_key_and_python_stop_too_also_after_a_rollback(s
     with pytest.raises(swarm_client.ClientError, match="PW is not in git"):
         await asyncio.to_thread(deploy)
     assert (await asyncio.to_thread(deploy, allow_local=True)).changed
-    project = load(completed(Request([f"{folder}/compose.yaml"], folder, "shop"), folder, [], Findings()), Findings())
-    given = {"desired": translate(project).desired, "origin": origin_of(project, []), "socket": key_socket}
+    project = load_project(
+        complete_request(Request([f"{folder}/compose.yaml"], folder, "shop"), folder, [], Findings()), Findings()
+    )
+    given = {"desired": translate_project(project).desired, "origin": read_origin(project, []), "socket": key_socket}
     given |= {"name": "shop", "mode": "compose", "definition": {}, "contents": {}, "wait": False}
     assert "PW is not in git" in (await module("swarm_stack", check=True, **given))["msg"]
     assert "failed" not in (result := await module("swarm_stack", allow_local=True, **given)), result
@@ -262,7 +264,9 @@ async def test_the_diff_of_the_module_hides_a_written_env_file(shop, team, modul
     team.commit(volumes=["./.env:/app/.env:ro"])
     folder, stored = str(team.enter("admin", "PW=hunter")), {"N": Stored("1")}
     await shop("env set N=1")
-    found = translate(load(completed(Request([], folder), folder, [], Findings(), lambda _stack: stored), Findings()))
+    found = translate_project(
+        load_project(complete_request(Request([], folder), folder, [], Findings(), lambda _stack: stored), Findings())
+    )
     given = {"desired": found.desired, "contents": found.contents, "definition": {}}
     result = await module("swarm_stack", check=True, name="shop", mode="compose", **given)
     assert result["changed"] and "hunter" not in str(result)
@@ -278,7 +282,7 @@ async def test_a_stored_variable_replaces_no_other_kind_of_file(shop, team):
 
 @pytest.mark.parametrize("value", ["", "plain", "a b #c", "pa$word", "it's $5", "end\\", "a\\nb", ODD])
 def test_a_written_value_keeps_every_byte(value):
-    assert env_file(f"A={quote_value(value)}\n".encode(), "", {}, Findings()) == {"A": value}
+    assert parse_env_file(f"A={quote_value(value)}\n".encode(), "", {}, Findings()) == {"A": value}
 
 
 async def test_a_rollback_stops_before_it_undoes_a_rotation_or_a_guard(shop, team):
@@ -313,7 +317,7 @@ async def test_a_rollback_may_drop_a_variable_that_the_release_has_added(shop, t
     ],
 )
 async def test_a_folder_that_two_projects_mount_is_not_split_in_silence(shop, theirs, ours, is_told):
-    volume = volume_of("blog", theirs)
+    volume = name_folder_volume("blog", theirs)
     await shop.door.store.update(lambda tx: tx.create(Volume(id="v", name=volume)))
     shop.write(1, volumes=[ours])
     plan = await shop("deploy --dry-run")
@@ -323,8 +327,10 @@ async def test_a_folder_that_two_projects_mount_is_not_split_in_silence(shop, th
 
 async def test_a_second_project_can_mount_the_volume_that_the_warning_names(shop, monkeypatch):
     found = [{"Hostname": "first", "Volume": {"Driver": "local", "Options": None}}]
-    monkeypatch.setattr("swarm_client.deploy.reading._hosts_of", lambda _access, names: dict.fromkeys(names, found))
-    volume = volume_of("blog", "../uploads")
+    monkeypatch.setattr(
+        "swarm_client.deploy.reading._locate_volumes", lambda _access, names: dict.fromkeys(names, found)
+    )
+    volume = name_folder_volume("blog", "../uploads")
     shop.write(1, volumes=["../uploads:/u"])
     assert "which only this stack has" in await shop("-p blog deploy")
     await shop.door.store.update(lambda tx: tx.all(Volume) or tx.create(Volume(id="v", name=volume)))

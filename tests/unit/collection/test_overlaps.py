@@ -23,7 +23,7 @@ ROUTES = [
     {"dst": "10.57.0.0/24", "dev": "swb-abc"},
     {"type": "local", "dst": "10.0.1.10", "dev": "eth0", "table": "local"},
 ]
-CLOUD = overlaps.uses(ADDRESSES, ROUTES, {"/etc/resolv.conf": ["127.0.0.53", "10.0.0.2", "fd00::1"]})
+CLOUD = overlaps.list_used_addresses(ADDRESSES, ROUTES, {"/etc/resolv.conf": ["127.0.0.53", "10.0.0.2", "fd00::1"]})
 
 
 def host(*uses, **facts):

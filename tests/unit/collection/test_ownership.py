@@ -8,10 +8,10 @@ from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.volume.volumes import Volume
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.progress import FAILED, Status, Watch
-from swarm_client.project.origin import origin_of, place_of
+from swarm_client.project.origin import read_checkout, read_origin
 from swarm_client.resources import repositories
 from tests.support.labkit import run
 
@@ -37,8 +37,10 @@ def repository(folder, remote="", files=None):
 
 
 def origin(folder, *files):
-    project = load(Request([str(folder / name) for name in files or ["compose.yaml"]], str(folder), "s"), Findings())
-    return origin_of(project, translate(project).builds.values())
+    project = load_project(
+        Request([str(folder / name) for name in files or ["compose.yaml"]], str(folder), "s"), Findings()
+    )
+    return read_origin(project, translate_project(project).builds.values())
 
 
 @pytest.mark.parametrize(
@@ -66,7 +68,7 @@ def test_which_clones_are_the_same_project(tmp_path, remote, script, is_same):
     shallow = f"(cd a; {COMMIT} third --allow-empty); git clone -q --depth 1 file://$PWD/a b"
     other = f"mkdir -p b/deploy; (cd b; git init -q; {COMMIT} other --allow-empty)"
     sh(tmp_path, f"shallow() {{ {shallow}; git -C b remote set-url origin $1; }}; other() {{ {other}; }}; {script}")
-    second = place_of(str(tmp_path / "b" / "deploy"))
+    second = read_checkout(str(tmp_path / "b" / "deploy"))
     assert repositories.is_same(second, [first]) == is_same and "token" not in str(second)
 
 
@@ -91,7 +93,7 @@ async def test_another_repository_needs_a_flag_also_after_down(shop, tmp_path, m
 async def test_the_module_refuses_another_repository(upgraded, module, tmp_path):
     async def deployed(name, **more):
         folder = tmp_path / name / "deploy"
-        found = translate(load(Request([str(folder / "compose.yaml")], str(folder), "s"), Findings()))
+        found = translate_project(load_project(Request([str(folder / "compose.yaml")], str(folder), "s"), Findings()))
         given = {"desired": found.desired, "contents": {}, "origin": origin(folder), "wait": False}
         return await module("swarm_stack", name="s", mode="compose", definition={"x": 1}, **given, **more)
 
@@ -222,8 +224,10 @@ async def test_the_reason_of_git_is_shown_if_it_refuses_a_repository(shop, monke
 
 
 def test_an_inline_definition_comes_from_no_repository(tmp_path):
-    project = load(Request([{"services": {"web": {"image": "web"}}}], str(repository(tmp_path)), "s"), Findings())
-    found = origin_of(project, [])
+    project = load_project(
+        Request([{"services": {"web": {"image": "web"}}}], str(repository(tmp_path)), "s"), Findings()
+    )
+    found = read_origin(project, [])
     assert not found["Commit"] and not repositories.is_known(found.get("Source", {}))
 
 
@@ -233,7 +237,9 @@ async def test_a_stack_file_of_another_repository_gets_a_warning(shop, module, t
     folder = repository(tmp_path / "b", files={"deploy/compose.yaml": "services: {blog: {image: blog}}"}) / "deploy"
     monkeypatch.chdir(folder)
     assert "prune" not in await shop("deploy", code=1)
-    found = translate(load(Request([str(folder / "compose.yaml")], str(folder), "deploy", stack_file=True), Findings()))
+    found = translate_project(
+        load_project(Request([str(folder / "compose.yaml")], str(folder), "deploy", stack_file=True), Findings())
+    )
     given = {"desired": found.desired, "contents": {}, "origin": origin(folder), "wait": False}
     result = await module("swarm_stack", name="deploy", definition={"x": 1}, **given)
     assert result["changed"] and "stack deploy was deployed from" in str(result["warnings"])
@@ -249,7 +255,7 @@ async def test_a_take_over_that_is_undone_gives_the_stack_back(shop, tmp_path, m
     monkeypatch.chdir(second)
     if undoing == "failure":
         with monkeypatch.context() as patch:
-            patch.setattr(Watch, "status", lambda *_: Status(FAILED, "it ended"))
+            patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
             await shop("deploy --take-over", code=1)
     else:
         await shop("deploy --take-over")

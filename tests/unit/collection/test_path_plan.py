@@ -20,7 +20,7 @@ SETTINGS = {
 
 def host(name: str, *addresses: str, member: dict[str, Any] | None = None) -> dict[str, Any]:
     """The facts of a host that ssh reaches at its first address."""
-    candidates = address_choice.by_preference(addresses, addresses[0], ())
+    candidates = address_choice.sort_addresses(addresses, addresses[0], ())
     membership = {} if member is None else {"address": addresses[0], "data_path": addresses[0], "nodes": [], **member}
     return {
         "hostname": name, "addresses": {f"eth{number}": it for number, it in enumerate(addresses)},

@@ -19,7 +19,7 @@ from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.progress import FAILED, READY, WORKING, Status, Watch
 from swarm_client.deploy.rollout.rolling import Rollout
 from swarm_client.project import build_steps, building
-from swarm_client.project.plan_text import describe_builds, plan_lines
+from swarm_client.project.plan_text import describe_builds, format_plan
 from swarm_client.resources.patch import write
 from swarm_client.resources.service import IMAGE
 from swarm_client.rules.values import SECOND
@@ -76,7 +76,7 @@ def test_a_restart_that_depends_on_a_build_is_decided_after_the_build():
     old = {"Mode": {"Replicated": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "db@sha256:1"}}}
     write(new := copy.deepcopy(old), IMAGE, "db")
     plan = Plan([DeclareService("db", "s_db", new, {"Spec": old}, {}, {"image": "db (new build)"})])
-    assert plan_lines(plan)[0] == "~ service s_db (restarts only if the build changes its image)"
+    assert format_plan(plan)[0] == "~ service s_db (restarts only if the build changes its image)"
     assert describe_builds(plan, Plan()) == ["  service s_db stays as it is, because its image has not changed"]
 
 
@@ -91,13 +91,13 @@ def test_a_log_names_a_slow_step_of_a_build_without_its_arguments(form, monkeypa
     seen, text = tmp_path / "seen", f"{form.format(1, 'FROM a')}\n{form.format(2, 'RUN get s3cret')}\nnoise"
     program = f"import os, time\nprint({text!r}, flush=True)\nwhile not os.path.exists('{seen}'): time.sleep(0.05)"
     log = SimpleNamespace(is_terminal=False, line=seen.write_text)
-    building._relayed([sys.executable, "-c", program, "--build-arg=KEY=s3cret"], None, {}, log, True)
+    building._relay_command([sys.executable, "-c", program, "--build-arg=KEY=s3cret"], None, {}, log, True)
     assert seen.read_text() == "  step 2/3: RUN get (hidden)"
 
 
 async def test_the_json_and_the_history_have_the_evidence(shop, monkeypatch):
     text = "212 requests, none failed"
-    monkeypatch.setattr(Watch, "status", lambda *_: Status(READY, "", evidence=text))
+    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, "", evidence=text))
     shop.write(1)
     assert json.JSONDecoder().raw_decode(await shop("deploy --json"))[0]["Services"][0]["Evidence"] == text
     assert "EVIDENCE" not in await shop("history")
@@ -134,7 +134,7 @@ async def deploy_without_room(shop, monkeypatch, **settings):
     seen = []
     shop.write(2, **settings)
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "status", fail_at_the_second_sight)
+        patch.setattr(Watch, "compute_status", fail_at_the_second_sight)
         deploying = asyncio.create_task(shop("deploy", code=1))
         await until(lambda: find_web(shop) and "web:2" in shop.spec().task_template.container_spec.image)
         await shop.door.store.update(add_task)
@@ -154,7 +154,9 @@ async def test_a_job_or_a_global_service_without_room_is_removed(shop, monkeypat
     assert find_web(shop) is None
 
 
-@pytest.mark.parametrize(("action", "words"), [("rollback", "is being rolled back"), ("pause", "may take the room")])
+@pytest.mark.parametrize(
+    ("action", "words"), [("rollback", "is being rolled back"), ("pause", "may take the resources")]
+)
 async def test_an_update_without_room_is_rolled_back_if_the_file_allows_it(shop, monkeypatch, action, words):
     await shop.deploy(1)
     before = shop.spec()

@@ -33,7 +33,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     image_name,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice, values
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import manager_warning
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import check_manager_count
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -238,11 +238,11 @@ def test_address_choice(
 
 @pytest.mark.parametrize(("count", "word"), [(0, "needs one"), (2, "1 or 3"), (4, "3 or 5")])
 def test_zero_or_an_even_number_of_managers_gives_a_warning(count: int, word: str) -> None:
-    assert word in manager_warning(count)
+    assert word in check_manager_count(count)
 
 
 def test_an_odd_number_of_managers_gives_no_warning() -> None:
-    assert [manager_warning(count) for count in (1, 3, 5)] == ["", "", ""]
+    assert [check_manager_count(count) for count in (1, 3, 5)] == ["", "", ""]
 
 
 def outside() -> dict[str, Any]:

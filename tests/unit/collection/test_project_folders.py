@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_client.compose import content
 from swarm_client.compose.nodes import ComposeError, Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
-from swarm_client.deploy.data.project_folders import OWNER, path_of, volume_of
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
+from swarm_client.deploy.data.project_folders import OWNER, name_folder_volume, parse_folder_path
 
 from .test_compose import Folder
 
@@ -38,7 +38,7 @@ def translated(project, *mounts, labels=None, deployed=None, replicas=1, **more)
     services = {f"s{number}": {"image": "i", "volumes": text.split()} for number, text in enumerate(mounts)}
     services["s0"].update(labels=labels or {}, scale=replicas)
     request = Request([{"services": services, **more}], str(project.path), "shop")
-    return translate(load(request, Findings()), lambda _read_only: deployed or {})
+    return translate_project(load_project(request, Findings()), lambda _read_only: deployed or {})
 
 
 def mounted(project, *mounts, **more):
@@ -242,5 +242,5 @@ def test_an_empty_folder_that_is_open_to_all_begins_like_that(project):
 
 @given(st.lists(st.text("a2e.-_ ~ä", min_size=1, max_size=4), min_size=1, max_size=4).map(lambda it: os.path.join(*it)))
 def test_a_volume_spells_its_path(path):
-    name = volume_of("shop", path)
-    assert NAME.fullmatch(name) and path_of("shop", name) == path and not path_of("sho", name)
+    name = name_folder_volume("shop", path)
+    assert NAME.fullmatch(name) and parse_folder_path("shop", name) == path and not parse_folder_path("sho", name)

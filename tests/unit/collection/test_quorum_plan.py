@@ -18,7 +18,7 @@ from swarm_agent.model.report.quorum import (
     VolumeAtRisk,
 )
 from swarm_agent.model.times import SECOND, rfc3339
-from swarm_client.operations.quorum_plan import plan
+from swarm_client.operations.quorum_plan import make_plan
 from swarm_client.rules.remedies import advise_commands
 
 NOW = 1_800_000_000
@@ -53,7 +53,7 @@ def recovery(*numbers, finished):
 def test_a_higher_term_beats_a_longer_log_and_a_worker_that_only_a_survivor_reaches_stays():
     volume = VolumeAtRisk(name="data", node_id="n3", backup="abcdef0123", time=rfc3339((NOW - 7200) * SECOND))
     first = manager(1, observed(6, Presence.AGENT), index=90)
-    found = plan({"h1": first, "h2": manager(2, term=4, volumes=[volume])}, ADDRESSES)
+    found = make_plan({"h1": first, "h2": manager(2, term=4, volumes=[volume])}, ADDRESSES)
     assert (found["action"], found["host"], found["lost"]) == ("force", "h2", ["n3", "n4", "n5"])
     assert found["lost_hosts"] == ["h3", "h4", "h5"]
     text = "\n".join(found["lines"])
@@ -84,7 +84,7 @@ def test_a_higher_term_beats_a_longer_log_and_a_worker_that_only_a_survivor_reac
     ],
 )
 def test_refusals(reports, text):
-    found = plan(reports, ADDRESSES)
+    found = make_plan(reports, ADDRESSES)
     assert not found["action"] and text in found["refusals"][0]
 
 
@@ -99,63 +99,63 @@ def test_refusals(reports, text):
     ],
 )
 def test_a_refusal_advises_the_front_end_that_the_user_has_started(reports, ansible_words, command_words):
-    [for_playbook] = plan(reports, ADDRESSES)["refusals"]
+    [for_playbook] = make_plan(reports, ADDRESSES)["refusals"]
     with advise_commands():
-        [for_command] = plan(reports, ADDRESSES)["refusals"]
+        [for_command] = make_plan(reports, ADDRESSES)["refusals"]
     assert ansible_words in for_playbook and command_words not in for_playbook
     assert command_words in for_command and ansible_words not in for_command
 
 
 def test_a_manager_without_a_login_survives_if_its_log_is_not_newer():
-    found = plan({"h1": manager(1, observed(2, Presence.AGENT, position(2)))}, ADDRESSES)
+    found = make_plan({"h1": manager(1, observed(2, Presence.AGENT, position(2)))}, ADDRESSES)
     assert found["lost"] == ["n3", "n4", "n5", "n6"]
 
 
 def test_a_reinstalled_host_stays_in_the_inventory_and_a_machine_without_an_agent_is_named():
     empty = host(2, state="absent", node_id="", cluster_id="")
-    found = plan({"h1": manager(1, observed(3, Presence.MACHINE)), "h2": empty}, ADDRESSES)
+    found = make_plan({"h1": manager(1, observed(3, Presence.MACHINE)), "h2": empty}, ADDRESSES)
     assert "n2" in found["lost"] and "h2" not in found["lost_hosts"]
     text = "\n".join(found["lines"])
     assert "h2 runs, but is no longer a member" in text and "a machine answers at 10.0.0.3" in text
 
 
 def test_the_consent_does_not_cover_a_host_that_was_lost_after_it():
-    agreed = plan({"h1": manager(1), "h6": host(6)}, ADDRESSES)
-    assert plan({"h1": manager(1), "h6": host(6)}, ADDRESSES, agreed)["action"] == "force"
-    assert "have changed" in plan({"h1": manager(1)}, ADDRESSES, agreed)["refusals"][0]
+    agreed = make_plan({"h1": manager(1), "h6": host(6)}, ADDRESSES)
+    assert make_plan({"h1": manager(1), "h6": host(6)}, ADDRESSES, agreed)["action"] == "force"
+    assert "have changed" in make_plan({"h1": manager(1)}, ADDRESSES, agreed)["refusals"][0]
 
 
 def test_each_interruption_is_taken_up():
-    forcing = plan({"h1": manager(1, has_leader=True, forcing=True), "h2": manager(2, index=60)}, ADDRESSES)
+    forcing = make_plan({"h1": manager(1, has_leader=True, forcing=True), "h2": manager(2, index=60)}, ADDRESSES)
     assert (forcing["action"], forcing["host"]) == ("force", "h1")
 
     back = observed(4, Presence.AGENT)
     halfway = manager(1, back, has_leader=True, without=[2], recovery=recovery(2, 3, 4, finished=False))
-    resumed = plan({"h1": halfway}, ADDRESSES)
+    resumed = make_plan({"h1": halfway}, ADDRESSES)
     assert (resumed["action"], resumed["lost"], resumed["lost_hosts"]) == ("resume", ["n3"], ["h2", "h3"])
 
     done = manager(1, has_leader=True, without=[2, 3], recovery=recovery(2, 3, finished=True))
-    stale = plan({"h1": done, "h3": host(3, state="error", error=HOST_REMOVED)}, ADDRESSES)
+    stale = make_plan({"h1": done, "h3": host(3, state="error", error=HOST_REMOVED)}, ADDRESSES)
     assert (stale["action"], stale["lost_hosts"]) == ("forget", ["h2", "h3"])
-    assert "has a quorum" in plan({"h1": done}, {"h1": ["10.0.0.1"]})["refusals"][0]
+    assert "has a quorum" in make_plan({"h1": done}, {"h1": ["10.0.0.1"]})["refusals"][0]
 
 
 def test_a_new_host_under_a_lost_name_stays_in_the_inventory_while_it_is_down():
     namesake = ObservedNode(id="new", hostname="h2", addr="10.0.0.2", presence=Presence.NOTHING)
     done = manager(1, namesake, has_leader=True, without=[2], recovery=recovery(2, finished=True))
-    assert not plan({"h1": done}, ADDRESSES)["lost_hosts"]
+    assert not make_plan({"h1": done}, ADDRESSES)["lost_hosts"]
 
 
 def test_without_a_manager_a_worker_plans_with_a_state_backup():
     worker = host(6, address="10.0.0.6:2377")
-    refused = plan({"h6": worker}, ADDRESSES)
+    refused = make_plan({"h6": worker}, ADDRESSES)
     assert refused["worker"] == "h6" and "swarm_backup_key_file" in refused["refusals"][0]
-    found = plan({"h6": manager(6, from_backup=True, access_keys=["anna", "ci"])}, ADDRESSES)
+    found = make_plan({"h6": manager(6, from_backup=True, access_keys=["anna", "ci"])}, ADDRESSES)
     assert (found["action"], found["host"], found["from_backup"]) == ("force", "h6", True)
     assert "state backup" in found["lines"][0] and "(10 minutes old)" in found["lines"][0]
     assert "anna, ci" in found["lines"][1]
-    assert plan({"h6": manager(6, observed(1, Presence.AGENT), from_backup=True)}, ADDRESSES)["refusals"]
-    assert "restore.yml" in plan({"h6": host(6, state="absent", node_id="")}, ADDRESSES)["refusals"][0]
+    assert make_plan({"h6": manager(6, observed(1, Presence.AGENT), from_backup=True)}, ADDRESSES)["refusals"]
+    assert "restore.yml" in make_plan({"h6": host(6, state="absent", node_id="")}, ADDRESSES)["refusals"][0]
 
 
 BACKUP = {"backup": "abcdef0123", "time": rfc3339((NOW - 7200) * SECOND)}
@@ -165,7 +165,7 @@ PINNED = VolumeAtRisk(name="data", node_id="n3", constraints=["node.hostname==h3
 @pytest.mark.parametrize("fields", [{}, {"has_leader": True, "recovery": recovery(2, 3, finished=False)}])
 def test_a_node_waits_for_its_replacement_if_no_survivor_can_take_its_volume(fields):
     other = VolumeAtRisk(name="files", node_id="n3", **BACKUP)
-    found = plan({"h1": manager(1, volumes=[PINNED, other], **fields)}, ADDRESSES)
+    found = make_plan({"h1": manager(1, volumes=[PINNED, other], **fields)}, ADDRESSES)
     assert list(found["kept"]) == ["n3"] and "h3" not in found["lost_hosts"] and "h2" in found["lost_hosts"]
     text = "\n".join(found["lines"])
     assert "node.hostname==h3" in text and "replace_node.yml -e swarm_node=h3" in text and "data, files" in text
@@ -174,7 +174,7 @@ def test_a_node_waits_for_its_replacement_if_no_survivor_can_take_its_volume(fie
 
 def test_the_plan_names_a_newer_backup_that_only_lost_hosts_have():
     volume = VolumeAtRisk(name="data", node_id="n3", last_time=rfc3339(NOW * SECOND), last_hosts=["h2", "h3"], **BACKUP)
-    text = "\n".join(plan({"h1": manager(1, volumes=[volume])}, ADDRESSES)["lines"])
+    text = "\n".join(make_plan({"h1": manager(1, volumes=[volume])}, ADDRESSES)["lines"])
     assert (
         "last backup, of 2027-01-15T08:00:00Z, is known to exist only on h2, h3" in text
         and "or a newer one" not in text

@@ -9,7 +9,7 @@ from ansible_collections.swarm.cluster.plugins.filter.reboots import reboot_note
 from ansible_collections.swarm.cluster.plugins.module_utils import reboot
 
 from swarm_client.api.errors import ClientError
-from swarm_client.operations.absence import LABEL, lost_folders, reboot_text, refusal
+from swarm_client.operations.absence import LABEL, explain_refusal, find_lost_folders, format_reboot_state
 
 
 def node(name, role="worker", **fields):
@@ -23,7 +23,7 @@ def host(name, **fields):
 
 def test_a_host_that_cannot_tell_is_not_shown_as_needing_no_reboot():
     nodes = [node("a"), node("b", feature_level=4), node("c", state="down"), node("d", reboot="updated: libc6")]
-    assert list(map(reboot_text, nodes)) == ["no", "-", "-", "needed (updated: libc6)"]
+    assert list(map(format_reboot_state, nodes)) == ["no", "-", "-", "needed (updated: libc6)"]
     assert reboot_notes(nodes) == ["d: reboot needed (updated: libc6)"]
 
 
@@ -44,11 +44,11 @@ def test_a_host_of_another_cluster_is_refused_even_with_a_known_name():
 def test_each_cost_needs_its_own_consent():
     kinds = {"volume": "bad", "manager": "bad", "router": "warning"}
     findings = [{"Kind": kind, "Severity": severity, "Text": kind, "Remedy": ""} for kind, severity in kinds.items()]
-    assert refusal("a", findings, ["volume"]).splitlines()[1:] == [
+    assert explain_refusal("a", findings, ["volume"]).splitlines()[1:] == [
         "- manager",
         "To accept that, add -e swarm_reboot_accept=volume,manager",
     ]
-    assert refusal("a", findings, ["volume", "manager"]) == ""
+    assert explain_refusal("a", findings, ["volume", "manager"]) == ""
 
 
 @pytest.mark.parametrize(
@@ -98,9 +98,9 @@ class Cluster:
 
 
 def test_an_anonymous_volume_is_a_cost_of_its_own():
-    findings = list(lost_folders(Cluster(), "n"))
-    assert "db loses its data in /data," in refusal("a", findings, ["volume"])
-    assert refusal("a", findings, ["data"]) == ""
+    findings = list(find_lost_folders(Cluster(), "n"))
+    assert "db loses its data in /data," in explain_refusal("a", findings, ["volume"])
+    assert explain_refusal("a", findings, ["data"]) == ""
 
 
 @pytest.mark.parametrize(
@@ -112,9 +112,9 @@ def test_an_anonymous_volume_is_a_cost_of_its_own():
     ],
 )
 def test_data_that_need_not_last_costs_nothing(cluster):
-    assert not list(lost_folders(cluster, "n"))
+    assert not list(find_lost_folders(cluster, "n"))
 
 
 def test_a_silent_engine_does_not_prevent_its_reboot():
-    [finding] = lost_folders(Cluster(engine_error=ClientError("timed out")), "n")
+    [finding] = find_lost_folders(Cluster(engine_error=ClientError("timed out")), "n")
     assert finding["Severity"] == "warning" and "timed out" in finding["Text"]

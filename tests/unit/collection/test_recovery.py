@@ -275,7 +275,7 @@ def test_only_projects_whose_present_images_are_gone_need_a_deployment():
         {"State": "missing", "Services": []},
         {"State": "exposed", "Services": ["blog_web"]},
     ]
-    assert recovery_plan.projects_of(recovery_plan.without_images(images, services)) == ["shop"]
+    assert recovery_plan.list_projects(recovery_plan.find_imageless_services(images, services)) == ["shop"]
 
 
 async def test_a_report_without_a_quorum_knows_what_the_survivors_lack(hosts):

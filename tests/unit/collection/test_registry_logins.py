@@ -9,7 +9,7 @@ import pytest
 from swarm_agent.model.objects import Service
 from swarm_client.api import client
 from swarm_client.resources import registry_logins
-from swarm_client.resources.registry_logins import Logins, header_of, registry_of
+from swarm_client.resources.registry_logins import Logins, encode_login, parse_registry
 from swarm_client.transport.connection import Connection
 from tests.unit.collection.test_history import shop  # noqa: F401
 
@@ -74,7 +74,7 @@ def stored_login(door):
     ],
 )
 def test_the_registry_of_an_image(image, host):
-    assert registry_of(image) == host
+    assert parse_registry(image) == host
 
 
 async def test_credentials_reach_the_service_and_no_output(swarm, module, registry):
@@ -83,7 +83,7 @@ async def test_credentials_reach_the_service_and_no_output(swarm, module, regist
     told = await module("swarm_service", **given, registry_auth=[LOGIN])
     assert stored_login(swarm)["password"] == "correct:horse"
     assert told["service"]["Spec"]["TaskTemplate"]["Placement"]["Platforms"] == [AMD, ARM]
-    assert "horse" not in json.dumps(told) and header_of(LOGIN) not in json.dumps(told)
+    assert "horse" not in json.dumps(told) and encode_login(LOGIN) not in json.dumps(told)
     assert not (await module("swarm_service", **given, registry_auth=[LOGIN]))["changed"]
     assert not (await module("swarm_service", **given))["changed"]
 
@@ -128,12 +128,12 @@ def test_the_login_comes_from_options_then_this_machine_then_the_controller(dock
     auth = base64.b64encode(b"local:a:b").decode()
     auths = {"https://index.docker.io/v1/": {"auth": auth}, "https://one.test": {"auth": auth}}
     (docker_folder / "config.json").write_text(json.dumps({"auths": auths}))
-    far = [header_of({**LOGIN, "registry": name, "username": "far"}) for name in ("docker.io", "two.test")]
+    far = [encode_login({**LOGIN, "registry": name, "username": "far"}) for name in ("docker.io", "two.test")]
     params = {"registry_auth": [{**LOGIN, "registry": "one.test"}], "controller_logins": far}
     logins = Logins({**params, "with_registry_auth": True}, [])
-    users = [decoded(logins.header(image))["username"] for image in ("one.test/a", "nginx", "two.test/a")]
-    assert users == ["deploy", "local", "far"] and decoded(logins.header("nginx"))["password"] == "a:b"
-    assert Logins(params, []).header("nginx") == ""
+    users = [decoded(logins.find_header(image))["username"] for image in ("one.test/a", "nginx", "two.test/a")]
+    assert users == ["deploy", "local", "far"] and decoded(logins.find_header("nginx"))["password"] == "a:b"
+    assert Logins(params, []).find_header("nginx") == ""
 
 
 def test_credential_helpers(docker_folder, monkeypatch):
@@ -148,7 +148,9 @@ esac""")
     monkeypatch.setenv("PATH", f"{docker_folder}:{os.environ['PATH']}")
     (docker_folder / "config.json").write_text('{"credsStore": "test", "credHelpers": {"gone.test": "gone"}}')
     warnings = []
-    found = registry_logins.headers_for(["one.test/a", "token.test/a", "none.test/a", "gone.test/a"], warnings)
+    found = registry_logins.collect_login_headers(
+        ["one.test/a", "token.test/a", "none.test/a", "gone.test/a"], warnings
+    )
     assert sorted(map(decoded, found), key=len) == [
         {"identitytoken": "t", "serveraddress": "token.test"},
         {"username": "u", "password": "p", "serveraddress": "one.test"},

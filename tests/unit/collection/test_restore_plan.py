@@ -123,15 +123,15 @@ def test_only_members_of_the_unfinished_restore_are_accepted():
         host("joining", "", local_state="pending"),
         host("other", "", local_state="active", node_id="two"),
     ]
-    assert restore_plan.strangers(hosts, ["one"]) == ["other"]
-    assert restore_plan.strangers(hosts, []) == ["ours", "joining", "other"]
+    assert restore_plan.find_foreign_hosts(hosts, ["one"]) == ["other"]
+    assert restore_plan.find_foreign_hosts(hosts, []) == ["ours", "joining", "other"]
 
 
 def test_the_agent_reads_the_mark_as_the_module_writes_it():
     for stage in (restore_plan.PAUSED, restore_plan.RESUMED):
         progress = restore_plan.Progress(stage, "a", "b")
         labels = {restore_plan.LABEL: str(progress)}
-        assert restore_plan.progress_in(labels) == progress
+        assert restore_plan.read_progress(labels) == progress
         assert restoring.is_paused(labels) == (stage == restore_plan.PAUSED)
 
 
@@ -139,7 +139,7 @@ def test_a_later_state_backup_is_the_originals_unless_the_backups_are_on_again()
     newest = msgspec.to_builtins(STATE)
 
     def signs(stage, newest_at_the_start):
-        return restore_plan.later_backups(newest, restore_plan.Progress(stage, "chosen", newest_at_the_start))
+        return restore_plan.describe_later_backups(newest, restore_plan.Progress(stage, "chosen", newest_at_the_start))
 
     assert "state backup at 2030-01-01T08:30:00Z" in signs(restore_plan.PAUSED, "earlier")[0]
     assert signs(restore_plan.PAUSED, STATE.id) == signs(restore_plan.RESUMED, "earlier") == []
@@ -148,7 +148,7 @@ def test_a_later_state_backup_is_the_originals_unless_the_backups_are_on_again()
 def test_only_names_that_lead_elsewhere_must_change():
     hosts = [host("a", "10.9.0.1", reached="198.51.100.1"), host("b", "10.9.0.2", router=False)]
     found = {"right.test": ["198.51.100.1"], "half.test": ["192.0.2.1", "198.51.100.1"], "none.test": []}
-    half, none = restore_plan.name_lines(found, hosts)
+    half, none = restore_plan.describe_dns_changes(found, hosts)
     assert half.startswith("Point half.test to 198.51.100.1 ") and none.endswith("no address.")
 
 

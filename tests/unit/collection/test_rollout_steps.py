@@ -17,7 +17,7 @@ from swarm_client.api.client import Client
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.progress import LIVE, READY, UP, WORKING, Status, Watch
 from swarm_client.deploy.rollout import fetching
-from swarm_client.deploy.rollout.rolling import awaited
+from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
 from swarm_client.resources.service import Services
 from tests.unit.api.kit import NODE_ID
 from tests.unit.collection.test_deploy import NODES, command, project, service, tasks
@@ -38,7 +38,7 @@ def change(short, image, replicas=1):
 
 async def announced(door, changes, needs):
     services = Services(Client(str(door.path)), False, {}, [])
-    await asyncio.to_thread(fetching.announce, services, Plan(changes, needs={"job": {}, "web": needs}))
+    await asyncio.to_thread(fetching.announce_images, services, Plan(changes, needs={"job": {}, "web": needs}))
     return {needed.image: hosts for needed, hosts in door.node.manager().images.items()}
 
 
@@ -70,16 +70,16 @@ def updating(check=None):
 def test_a_version_is_live_when_all_its_tasks_run_and_its_dependents_still_wait():
     watch = Watch(True, frozenset())
     polls = enumerate([[], ["failed"], ["running"], ["running"]])
-    seen = [watch.status(updating(), tasks(*states), NODES, now) for now, states in polls]
+    seen = [watch.compute_status(updating(), tasks(*states), NODES, now) for now, states in polls]
     assert [status.state for status in seen] == [WORKING, WORKING, WORKING, LIVE]
     assert seen[0].text == "0/1 updated"  # the old task runs
-    assert awaited("proxy", {"web": {}, "proxy": {"web": "healthy"}}, {"web": seen[-1]}) == ["web"]
+    assert list_unmet_dependencies("proxy", {"web": {}, "proxy": {"web": "healthy"}}, {"web": seen[-1]}) == ["web"]
 
 
 def test_a_rollback_between_two_requests_does_not_make_the_old_task_pass_for_the_new_version():
     watch, old = Watch(True, frozenset()), tasks("running")
     polls = enumerate([(updating(), []), (updating(), old), (service(update="rollback_started"), old)])
-    assert {watch.status(found, own, NODES, now).state for now, (found, own) in polls} == {WORKING}
+    assert {watch.compute_status(found, own, NODES, now).state for now, (found, own) in polls} == {WORKING}
 
 
 @pytest.mark.parametrize(("check", "fact"), [(["CMD", "true"], "serves, 1/1 healthy"), (None, "has started")])
@@ -88,7 +88,7 @@ def test_only_a_health_check_shows_that_it_serves(check, fact):
     output = Output(stream, stream)
     output.progress({"web": Status(WORKING, "updating")})
     for now in range(3):
-        output.progress({"web": watch.status(updating(check), tasks("running"), NODES, now)})
+        output.progress({"web": watch.compute_status(updating(check), tasks("running"), NODES, now)})
     assert stream.buffer.getvalue().decode().count(f"the new version {fact}") == 1
 
 
@@ -99,7 +99,7 @@ async def test_an_unchanged_service_is_watched_only_if_its_failure_or_its_task_i
     monkeypatch.setattr(image_copies.safety, "survey", lambda *_arguments: [])  # no host would report a copy
     (project / "compose.yaml").write_text("services: {web: {image: 'web:1'}}")
     with monkeypatch.context() as patch:  # no task runs here
-        patch.setattr(Watch, "status", lambda *_: Status(READY, ""))
+        patch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
         await command()
     web = upgraded.store.view().by_name(Service, "shop_web")
 

@@ -70,7 +70,9 @@ class Stage:
         self.scripts = scripts
         changes = [DeclareService(name, f"s_{name}", {}, None, {}, {}) for name in scripts]
         plan = Plan(changes, needs={name: {} for name in scripts} | dict(needs))
-        applier = SimpleNamespace(apply=lambda change: self.sent.update({change.short: self.now}), adopt=dict)
+        applier = SimpleNamespace(
+            apply_change=lambda change: self.sent.update({change.short: self.now}), adopt_volumes=dict
+        )
         rollout = rolling.Rollout(self, State("s"), plan, applier, Options(timeout=timeout))
         rollout.run(self.show)
         return rollout
@@ -175,7 +177,7 @@ def test_one_late_crash_and_a_doubtful_check_are_warnings(stage):
 def test_a_timeout_during_the_probes_quotes_the_new_task_and_says_that_the_update_goes_on(stage):
     tasks = make_task("old", "shutdown", "shutdown", OLD), make_task("new") | {"Standby": True}
     waiting = make_scene(*tasks, update="updating", check={"State": "checking", "Evidence": "/ answered 503"})
-    with pytest.raises(ClientError, match=r"(?s)1 without visitors.*the log of new.*the update goes on"):
+    with pytest.raises(ClientError, match=r"(?s)1 without traffic.*the log of new.*the update continues"):
         stage.deploy(web=lambda _age: waiting)
 
 

@@ -47,7 +47,7 @@ def test_an_address_outside_the_segments_is_refused(address):
 
 def test_clusters_in_one_network_never_share_group_and_id():
     network = ipaddress.ip_network("10.1.64.0/18")
-    texts = (router_vrrp.files(str(one), "eth0", "")[router_vrrp.CONFIG_FILE] for one in network)
+    texts = (router_vrrp.render_files(str(one), "eth0", "")[router_vrrp.CONFIG_FILE] for one in network)
     pairs = {tuple(map(int, re.findall(r"(?:224\.0\.0\.|router_id )(\d+)", text))) for text in texts}
     assert len(pairs) == network.num_addresses
     assert all(150 < group < 251 and 0 < number < 256 for group, number in pairs)

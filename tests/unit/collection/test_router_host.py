@@ -6,7 +6,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.membership import me
 from ansible_collections.swarm.cluster.plugins.modules.swarm_node import wanted_labels
 
 from swarm_agent.model.routing.routes import read_routing
-from swarm_client.resources.routes import claims_of
+from swarm_client.resources.routes import read_route_claims
 
 FINE = {"holders": {}, "published": [], "lacks_lua": False}
 ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
@@ -87,4 +87,4 @@ def test_the_collection_finds_the_same_routes_in_labels_as_the_agent():
         "routes.y.host": "d",
     }
     labels = {f"swarm.http.{name}": text for name, text in short.items()}
-    assert claims_of(labels) == set(read_routing(labels).claims)
+    assert read_route_claims(labels) == set(read_routing(labels).claims)

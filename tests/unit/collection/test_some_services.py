@@ -6,10 +6,10 @@ import pytest
 
 from swarm_agent.model.objects import Secret, Service
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.desired import Desired
-from swarm_client.deploy.plan.selection import narrowed
+from swarm_client.deploy.plan.selection import select_services
 from swarm_client.resources import repositories
 
 from .test_history import shop  # noqa: F401
@@ -25,7 +25,7 @@ def db(version, **more):
 
 
 def translated(folder):
-    return translate(load(Request([str(folder / "compose.yaml")], str(folder), "shop"), Findings()))
+    return translate_project(load_project(Request([str(folder / "compose.yaml")], str(folder), "shop"), Findings()))
 
 
 async def test_the_other_services_keep_their_specs_and_secrets_and_the_history_says_so(cli):
@@ -50,8 +50,8 @@ async def test_a_whole_deployment_after_a_partial_one_is_recorded_even_without_c
 
 
 def test_a_partial_deployment_still_counts_as_its_commit():
-    entry = repositories.limited_to({"Commit": "abc-dirty"}, ["web", "db"])
-    assert entry["Commit"] == "abc-dirty (only web, db)" and repositories.commit_of(entry) == "abc"
+    entry = repositories.limit_origin({"Commit": "abc-dirty"}, ["web", "db"])
+    assert entry["Commit"] == "abc-dirty (only web, db)" and repositories.read_commit(entry) == "abc"
 
 
 async def test_a_dependency_changes_only_if_it_is_named(cli):
@@ -124,7 +124,7 @@ def test_only_the_builds_and_folders_of_the_named_services_travel(cli):
     }
     services["base"] = {"build": "base", "image": "base"}
     (cli.folder / "compose.yaml").write_text(json.dumps({"services": services}))
-    part = narrowed(Desired("shop", **translated(cli.folder).desired), ["web"])
+    part = select_services(Desired("shop", **translated(cli.folder).desired), ["web"])
     assert sorted(it["folder"] or it["tags"][0] for it in part.builds.values()) == ["base:latest", "web", "web:latest"]
     assert [it["path"] for it in part.folders] == ["web"]
 

@@ -13,8 +13,8 @@ from swarm_agent.model.specs import Mount
 from swarm_agent.model.states import TaskState
 from swarm_client.api.client import Client
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.rollout import lock
 from swarm_client.resources.service import Services
 from tests.support.waiting import until
@@ -32,7 +32,9 @@ def stack(module, upgraded):
 
     async def run(services, rest=None, name="shop", **options):
         files = {"/s.yml": json.dumps({"services": services, **(rest or {})}).encode()}
-        found = translate(load(Request(["/s.yml"], "/", name, stack_file=True, read=files.get), Findings()))
+        found = translate_project(
+            load_project(Request(["/s.yml"], "/", name, stack_file=True, read=files.get), Findings())
+        )
         parsed = {"definition": {"x": 1}, "desired": found.desired, "contents": found.contents}
         return await module("swarm_stack", name=name, wait=False, **parsed, **options)
 
@@ -56,11 +58,11 @@ async def start_task(door, mounts=(), written=()):
 @pytest.mark.parametrize("state", ["present", "absent"])
 async def test_a_change_waits_for_the_lock_and_check_mode_does_not(stack, upgraded, monkeypatch, state):
     await stack({"web": WEB})
-    before, waits, outwait = service(upgraded), [], lock._outwait
+    before, waits, outwait = service(upgraded), [], lock._await_release
     monkeypatch.setattr(lock, "POLL", 0.01)
-    monkeypatch.setattr(lock, "_outwait", lambda *given: waits.append(True) or outwait(*given))
+    monkeypatch.setattr(lock, "_await_release", lambda *given: waits.append(True) or outwait(*given))
     held = contextlib.ExitStack()
-    await asyncio.to_thread(held.enter_context, lock.locked(Client(str(upgraded.path)), "shop", 60, print))
+    await asyncio.to_thread(held.enter_context, lock.hold_lock(Client(str(upgraded.path)), "shop", 60, print))
     assert (await stack({"web": {"image": "web:2"}}, state=state, check=True))["changed"]
     second = asyncio.create_task(stack({"web": {"image": "web:2"}}, state=state))
     await until(lambda: waits or second.done())

@@ -6,9 +6,9 @@ import pytest
 
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_client.compose.nodes import ComposeError
-from swarm_client.deploy.data.kept_folders import FOLDER, Folders, left_over, volume_name
-from swarm_client.deploy.data.storage import User, with_folders
-from swarm_client.resources.stack_successors import inherited_data, is_in_the_way
+from swarm_client.deploy.data.kept_folders import FOLDER, Folders, name_kept_volume, warn_of_unused_volumes
+from swarm_client.deploy.data.storage import User, add_kept_folders
+from swarm_client.resources.stack_successors import find_inherited_data, is_in_the_way
 
 from .test_stack_volumes import translated, using
 
@@ -21,9 +21,11 @@ def chosen(service, declared=("/db",), current=None, level=4):
     """The service's folders if they are kept, and the warnings."""
     found = translated({"a": service})
     params = found["services"]["a"]
-    folders = {"a": Folders.of("s_a", params, current, declared)}
+    folders = {"a": Folders.from_service("s_a", params, current, declared)}
     owners = {"s_a.1.db": "host1"} if current else {}
-    _, keeping, warnings = with_folders([User.of("a", "s_a", params, found["steps"]["a"])], folders, owners, level)
+    _, keeping, warnings = add_kept_folders(
+        [User.from_service("a", "s_a", params, found["steps"]["a"])], folders, owners, level
+    )
     return keeping.get("a"), " ".join(warnings)
 
 
@@ -69,12 +71,12 @@ def test_a_folder_that_cannot_be_kept_gets_a_warning(service, level, reason):
 @pytest.mark.parametrize(("service", "declared"), [(using(replicas=3), ["/db"]), ({}, None)])
 def test_a_kept_folder_stays_with_more_replicas_and_while_the_image_is_unknown(service, declared):
     folders, warning = chosen(service, declared, KEEPS_DB)
-    assert not warning and [(it["folder"], it["new"]) for it in folders.described()] == [("/db", False)]
+    assert not warning and [(it["folder"], it["new"]) for it in folders.describe()] == [("/db", False)]
 
 
 def test_the_mount_keeps_its_options_and_the_old_task_stops_first():
     folders, _ = chosen({"volumes": [{"type": "volume", "target": "/db/", "volume": {"nocopy": True}}]})
-    params = folders.mounted("s")
+    params = folders.add_mounts("s")
     [mount] = params["mounts"]
     assert (mount["source"], mount["target"], mount["no_copy"]) == ("s_a.{{.Task.Slot}}.db", "/db", True)
     assert params["update_config"]["order"] == params["rollback_config"]["order"] == "stop-first"
@@ -88,7 +90,7 @@ def test_a_wrong_scratch_label_is_refused_before_any_change(value):
 
 def test_each_folder_has_a_valid_name_of_its_own():
     folders = ["/a/b", "/a.b", "/a-b", "/a b", "/ä", "/ö", "/", "/" + "x" * 300, "/" + "x" * 301]
-    names = {volume_name("s" * 63, folder, "1000") for folder in folders}
+    names = {name_kept_volume("s" * 63, folder, "1000") for folder in folders}
     assert len(names) == len(folders) and all(map(NAME.fullmatch, names))
 
 
@@ -96,7 +98,7 @@ def test_volumes_that_no_task_will_use_are_named():
     users = {"s_a.1.db": [], "s_a.2.db": [], "s_a.3.db": ["s_a"], "s_a.1.old": ["s_a"], "s_gone.1.db": ["s_gone"]}
     users |= {"s_off.1.db": [], "s_b.1.db": ["s_importer"], "t_a.1.db": [], "s_data": [], "s_a.1.named": ["s_a"]}
     volumes = [{"Name": name, "Services": services} for name, services in users.items()]
-    warnings = left_over("s", volumes, {"s_a.1.db", "s_a.1.named"}, [chosen({})[0]], {"s_off"})
+    warnings = warn_of_unused_volumes("s", volumes, {"s_a.1.db", "s_a.1.named"}, [chosen({})[0]], {"s_off"})
     assert [re.match(r"volume (\S+)", it)[1] for it in warnings] == ["s_a.2.db", "s_a.1.old", "s_gone.1.db"]
 
 
@@ -124,4 +126,4 @@ def spec(mount=None, port=None, **labels):
     ],
 )
 def test_a_service_is_in_the_way_of_one_that_needs_the_same(old, new, ends_first, inherited):
-    assert (is_in_the_way(old, new), inherited_data(old, new)) == (ends_first, inherited)
+    assert (is_in_the_way(old, new), find_inherited_data(old, new)) == (ends_first, inherited)

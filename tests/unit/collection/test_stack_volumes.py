@@ -3,9 +3,9 @@
 import pytest
 
 from swarm_client.compose.nodes import ComposeError, Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
-from swarm_client.deploy.data.storage import User, adoptions, decide
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
+from swarm_client.deploy.data.storage import User, decide_storage, plan_adoptions
 
 VOLUMES = {
     "data": None,
@@ -26,13 +26,15 @@ def using(*names, labels=None, **deploy):
 def translated(services, findings=None, stack_file=False, **more):
     document = {"services": {name: {"image": "i", **it} for name, it in services.items()}, "volumes": VOLUMES, **more}
     request = Request([document], "/project", "s", {"KEY": "k"}, stack_file=stack_file)
-    return translate(load(request, findings or Findings())).desired
+    return translate_project(load_project(request, findings or Findings())).desired
 
 
 def decided(owners, **services):
     found = translated(services)
-    users = [User.of(name, f"s_{name}", found["services"][name], step) for name, step in found["steps"].items()]
-    return decide(users, owners)
+    users = [
+        User.from_service(name, f"s_{name}", found["services"][name], step) for name, step in found["steps"].items()
+    ]
+    return decide_storage(users, owners)
 
 
 @pytest.mark.parametrize(
@@ -103,8 +105,8 @@ def test_a_fixed_host_is_the_owner_of_the_volume():
 def test_the_data_on_a_fixed_host_are_the_ones_to_adopt(constraints, source, owners, adopted):
     found = translated({"a": using("data")})
     task = {"Placement": {"Constraints": constraints}, "ContainerSpec": {"Mounts": [{"Source": source}]}}
-    user = User.of("a", "s_a", found["services"]["a"], found["steps"]["a"])
-    assert adoptions([user], {"a": {"Name": "s_a", "TaskTemplate": task}}, owners) == adopted
+    user = User.from_service("a", "s_a", found["services"]["a"], found["steps"]["a"])
+    assert plan_adoptions([user], {"a": {"Name": "s_a", "TaskTemplate": task}}, owners) == adopted
 
 
 def test_an_older_cluster_gets_only_fixed_hosts():

@@ -7,11 +7,11 @@ import pytest
 
 from swarm_agent.model.objects import Service
 from swarm_agent.overview.compose import compose
-from swarm_client.compose.finding import completed
+from swarm_client.compose.finding import complete_request
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import load
+from swarm_client.compose.project import load_project
 from swarm_client.compose.request import Request
-from swarm_client.compose.translation import translate
+from swarm_client.compose.translation import translate_project
 from swarm_client.deploy import run
 from swarm_client.deploy.image.images import BuiltImages
 from swarm_client.deploy.progress import FAILED, Status, Watch
@@ -194,11 +194,11 @@ async def test_an_empty_or_missing_variable_does_not_empty_a_secret(shop, before
 async def test_a_deployment_that_has_waited_does_not_undo_a_new_value(shop, monkeypatch, before):
     def rotate_first(client, *arguments):
         apply_changes(client, "shop", plan_changes({}, {"PW": Stored("hunter2")}), "a colleague")
-        return lock.locked(client, *arguments)
+        return lock.hold_lock(client, *arguments)
 
     write(shop, web={"environment": ["PW"]})
     await shop(f"env set {before}")
-    monkeypatch.setattr(run, "locked", rotate_first)
+    monkeypatch.setattr(run, "hold_lock", rotate_first)
     assert "have changed since this deployment read them" in await shop("deploy", code=1) and not shop.count(Service)
     await shop("deploy")
     assert env(shop) == {"PW": "hunter2"}
@@ -224,8 +224,8 @@ async def test_the_quoted_log_of_a_failed_task_has_no_stored_value(shop, monkeyp
         write(shop, web={"environment": {"URL": f"app:$PW@db{version}"}})
         await shop("env set PW=hunter")
         await shop("deploy")
-    monkeypatch.setattr(Watch, "status", lambda *_: Status(FAILED, "it ended"))
-    monkeypatch.setattr(rolling, "failure_of", lambda *_: ["cannot connect to app:hunter@db"])
+    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
+    monkeypatch.setattr(rolling, "describe_failure", lambda *_: ["cannot connect to app:hunter@db"])
     for line in ("deploy --json", "rollback 1 --yes --json"):
         told = await shop(line, code=1)
         assert "app:${PW}@db" in told and "hunter" not in told
@@ -253,7 +253,7 @@ async def test_the_stop_holds_after_down_and_for_an_empty_secret_of_a_pipeline(s
 async def test_an_older_cluster_deploys_and_stops_but_stores_nothing(swarm, module, tmp_path):
     def desired(value):
         request = Request([{"services": {"web": {"image": "web", "environment": {"A": value}}}}], str(tmp_path), "s")
-        return translate(load(request, Findings())).desired
+        return translate_project(load_project(request, Findings())).desired
 
     options = {"name": "s", "mode": "compose", "definition": {}, "contents": {}, "wait": False}
     assert (await module("swarm_stack", desired=desired("1"), **options))["changed"]
@@ -319,8 +319,10 @@ def test_a_stored_variable_stays_out_of_the_environment_of_a_build(tmp_path):
     build = {"dockerfile_inline": "FROM base", "secrets": ["key"], "args": ["TOKEN"]}
     definition = {"services": {"web": {"build": build}}, "secrets": {"key": {"environment": "DOCKER_HOST"}}}
     stored = {"DOCKER_HOST": Stored("elsewhere"), "TOKEN": Stored("hunter")}
-    request = completed(Request([definition], str(tmp_path), "s"), str(tmp_path), [], Findings(), lambda _stack: stored)
-    found = translate(load(request, Findings()))
+    request = complete_request(
+        Request([definition], str(tmp_path), "s"), str(tmp_path), [], Findings(), lambda _stack: stored
+    )
+    found = translate_project(load_project(request, Findings()))
     [build] = found.builds.values()
     assert (
         build.environment == {"SWARM_SECRET_DOCKER_HOST": "elsewhere"} and "--build-arg=TOKEN=hunter" in build.arguments
@@ -330,8 +332,8 @@ def test_a_stored_variable_stays_out_of_the_environment_of_a_build(tmp_path):
 
 async def test_no_build_warns_of_the_arguments_that_only_the_cluster_has(shop, monkeypatch):
     image = {"Id": "sha256:" + "1" * 64, "Created": "2100-01-01T00:00:00Z"}
-    monkeypatch.setattr(LocalEngine, "inspect", lambda _self, _name: image)
-    monkeypatch.setattr(BuiltImages, "_inspect", lambda _self, _name: None)  # the manager has no engine here
+    monkeypatch.setattr(LocalEngine, "inspect_image", lambda _self, _name: image)
+    monkeypatch.setattr(BuiltImages, "_inspect_image", lambda _self, _name: None)  # the manager has no engine here
     arguments = ["FLAVOR", "URL=https://${SITE}/", "SAME", "FIXED=1"]
     write(shop, web={"build": {"dockerfile_inline": "FROM base", "args": arguments}})
     await shop("env set FLAVOR=prod SITE=a SAME=1 OTHER=1")

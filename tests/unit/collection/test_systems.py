@@ -143,7 +143,7 @@ def test_dnf_lists_have_names_with_dots_and_wrapped_lines() -> None:
 
 
 def test_with_selinux_env_starts_every_command_of_a_unit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    unit = router_vrrp.files("192.0.2.10", "eth0", "")[router_vrrp.UNIT_FILE]
+    unit = router_vrrp.render_files("192.0.2.10", "eth0", "")[router_vrrp.UNIT_FILE]
     monkeypatch.setattr(selinux, "STATE_FILE", str(tmp_path / "enforce"))
     assert selinux.fitted(unit) == unit
     (tmp_path / "enforce").write_text("1")

@@ -121,7 +121,7 @@ async def test_the_agent_compares_names_with_other_stacks_and_the_plan_warns_of_
 
 async def test_a_key_does_not_try_the_early_transfer_that_is_for_administrators(shop, ci, monkeypatch):  # noqa: F811
     plans = []
-    monkeypatch.setattr(run, "announce", lambda _services, plan: plans.append(plan))
+    monkeypatch.setattr(run, "announce_images", lambda _services, plan: plans.append(plan))
     await shop.deploy(1)
     assert len(plans) == 1
     await ci.deploy(2)

@@ -15,8 +15,8 @@ from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node.introspection import Introspection
 from swarm_cli.main import main
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from tests.unit.api.kit import make_node
 from tests.unit.overview import kit
 
@@ -194,7 +194,7 @@ async def test_a_project_gets_its_labels_and_secrets(cluster, module):
             "volumes": {"data": None},
             "secrets": {"pw": {"environment": "PW"}},
         }
-        found = translate(load(Request([document], "/project", "shop", {"PW": password}), Findings()))
+        found = translate_project(load_project(Request([document], "/project", "shop", {"PW": password}), Findings()))
         parsed = {"desired": found.desired, "contents": found.contents}
         return await module("swarm_stack", name="shop", mode="compose", definition={"x": 1}, wait=False, **parsed)
 

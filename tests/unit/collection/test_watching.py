@@ -12,7 +12,7 @@ RUNNING = tasks("running")
 
 
 def measure_watch(watch, found, own):
-    return next(now for now in range(100) if watch.status(found, own, NODES, now).state == READY)
+    return next(now for now in range(100) if watch.compute_status(found, own, NODES, now).state == READY)
 
 
 def make_checked(state, update=None):
@@ -20,8 +20,8 @@ def make_checked(state, update=None):
 
 
 def read_late_status(watch, found, own=RUNNING):
-    watch.status(found, own, NODES, 0)
-    return watch.status(found, own, NODES, 60)
+    watch.compute_status(found, own, NODES, 0)
+    return watch.compute_status(found, own, NODES, 60)
 
 
 @pytest.mark.parametrize(("settings", "seconds"), [({}, 5), ({"UpdateConfig.Monitor": 10 * SECOND}, 10)])

@@ -244,7 +244,7 @@ def test_a_local_build_writes_the_base_to_disk_only_if_a_needed_layer_was_skippe
     engine.environment = {"PATH": f"{tmp_path}:{os.defpath}"}
     recipes = {"build": {"folder": "", "tags": ["app"], "taken": {"id": "id"}}}
     before = count_bytes("thread-self")[1]
-    with builder.LocalBuilder(engine, recipes, {}, None, False).upload("build", lambda layers: 1) as upload:
+    with builder.LocalBuilder(engine, recipes, {}, None, False).pack_upload("build", lambda layers: 1) as upload:
         assert gzip.decompress(Path(upload.name).read_bytes().partition(b"\n")[2]) == top
     assert count_bytes("thread-self")[1] - before < LITTLE
     assert (tmp_path / "calls").read_text().count("save") == (1 if top == b"line" else 2)

@@ -13,7 +13,7 @@ from swarm_agent.manager.allocator.subnets import SubnetPool
 from swarm_agent.model.objects import Cluster, Endpoint, Network, Node, NodeStatus
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
-from swarm_client.rules.subnets import span
+from swarm_client.rules.subnets import to_span
 from tests.unit.manager.allocator_world import INGRESS, World, network, replace, service, task
 
 # --- pools -----------------------------------------------------------------------------------------------------------
@@ -80,7 +80,7 @@ def test_addresses_stay_in_the_range_that_the_user_gave() -> None:
 def test_the_first_subnet_that_overlaps_nothing_is_taken(held: list[str], expected: str | None) -> None:
     pool = SubnetPool()
     for subnet in held:
-        pool.hold(span(subnet))
+        pool.hold(to_span(subnet))
     assert pool.peek() == expected
 
 
@@ -92,7 +92,7 @@ def test_subnets_agree_with_a_plain_search(seed: int) -> None:
     sizes = [(0x0A000000 + rng.randrange(1024), rng.randrange(25, 33)) for _ in range(9)]
     held = [ipaddress.IPv4Network(size, strict=False) for size in sizes]
     for each in held:
-        pool.hold(span(str(each)))
+        pool.hold(to_span(str(each)))
     candidates = [part for whole in pools for part in ipaddress.IPv4Network(whole).subnets(new_prefix=26)]
     free = [str(each) for each in candidates if not any(each.overlaps(other) for other in held)]
     assert pool.peek() == next(iter(free), None)

@@ -7,7 +7,7 @@ import pytest
 from swarm_agent.model.objects import EngineDescription, Node, NodeDescription, NodeStatus
 from swarm_agent.model.service.constraints import matches, node_satisfies
 from swarm_agent.model.specs import NodeSpec, Platform
-from swarm_client.rules.constraints import ConstraintError, parse, parsed
+from swarm_client.rules.constraints import ConstraintError, parse_cached_constraints, parse_constraints
 
 NODE = Node(
     id="n1",
@@ -67,9 +67,9 @@ def test_the_node_does_not_satisfy(expression: str) -> None:
 
 
 def test_all_constraints_have_to_hold() -> None:
-    assert matches(parse(["node.role == worker", "node.labels.zone == a-1"]), NODE)
-    assert not matches(parse(["node.role == worker", "node.labels.zone == b"]), NODE)
-    assert matches(parse([]), NODE)
+    assert matches(parse_constraints(["node.role == worker", "node.labels.zone == a-1"]), NODE)
+    assert not matches(parse_constraints(["node.role == worker", "node.labels.zone == b"]), NODE)
+    assert matches(parse_constraints([]), NODE)
 
 
 @pytest.mark.parametrize(
@@ -88,10 +88,10 @@ def test_all_constraints_have_to_hold() -> None:
 )
 def test_malformed_constraints_are_refused_with_swarms_messages(expression: str, text: str) -> None:
     with pytest.raises(ConstraintError) as caught:
-        parse([expression])
+        parse_constraints([expression])
     assert str(caught.value) == text
 
 
 def test_a_malformed_list_is_satisfied_by_no_node() -> None:
-    assert parsed(("node.id",)) is None
+    assert parse_cached_constraints(("node.id",)) is None
     assert not node_satisfies(["node.id"], NODE)

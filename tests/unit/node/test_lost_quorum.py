@@ -23,7 +23,7 @@ from swarm_cli.cluster.cluster import status
 from swarm_cli.cluster.console import console_for
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.operations.quorum_plan import plan
+from swarm_client.operations.quorum_plan import make_plan
 from tests.support.waiting import until
 from tests.unit.api.kit import open_door
 from tests.unit.node.whole_node import init_request
@@ -236,7 +236,7 @@ async def test_the_modules_steps_bring_the_second_survivor_back_as_a_manager(gro
         steps = {name: Quorum(Client(str(door.path)), False, 60) for name, door in (("h1", first), ("h2", second))}
 
         def planned():
-            return plan({name: it.inspect(str(tmp_path), "") for name, it in steps.items()}, addresses)
+            return make_plan({name: it.inspect(str(tmp_path), "") for name, it in steps.items()}, addresses)
 
         found = await asyncio.to_thread(planned)
         assert (found["action"], found["lost_hosts"]) == ("force", ["h3", "h4"])

@@ -34,8 +34,8 @@ from swarm_agent.overview.compose import compose
 from swarm_agent.overview.schema import ServicePage
 from swarm_agent.overview.service_page import service_page
 from swarm_client.compose.nodes import Findings
-from swarm_client.compose.project import Request, load
-from swarm_client.compose.translation import translate
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
 
@@ -146,6 +146,6 @@ def test_a_compose_file_declares_its_volumes_and_escapes_dollar_signs() -> None:
     spec = replace(SPEC, task_template=replace(SPEC.task_template, container_spec=container))
     text = compose(memory_store().view(), Service(id="s", spec=spec))
     request = Request(["/copy.yml"], "/", "copy", stack_file=True, read=lambda path: text.encode())
-    web = translate(load(request, Findings())).desired["services"]["shop_web"]
+    web = translate_project(load_project(request, Findings())).desired["services"]["shop_web"]
     assert (web["env"], web["args"]) == ({"PASSWORD": "pa$word"}, ["echo $HOSTNAME"])
     assert [mount["source"] for mount in web["mounts"]] == ["data"]

@@ -64,7 +64,7 @@ def swarm_host_facts(name: str, host: dict[str, Any], arguments: dict[str, Any])
     takes_any = arguments.get("alone") or arguments.get("address_is_open")
     address, problem = address_choice.choose_address(addresses, arguments["address"], hint, bool(takes_any))
     facts = {**FACTS, **host["facts"], "hostname": host["hostname"], "address": address, "addresses": addresses}
-    candidates = [address] if arguments["address"] else address_choice.by_preference(addresses.values(), hint, ())
+    candidates = [address] if arguments["address"] else address_choice.sort_addresses(addresses.values(), hint, ())
     listed = nodes() if host["role"] == "manager" else []
     member = {"address": address, "data_path": address, "nodes": listed} if host["node"] else {}
     facts |= {"address_candidates": candidates, "reached_by": hint, "membership": member}

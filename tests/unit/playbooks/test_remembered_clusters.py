@@ -26,11 +26,11 @@ def swarm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Captur
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     use_context(f"unix://{tmp_path}/none")
-    live = clusters.load("live")
+    live = clusters.load_cluster("live")
     variables = {"ansible_host": "127.0.0.1", "ansible_port": 1}
-    clusters.write(live.inventory, inventory.with_host(inventory.new("live", True), "managers", "one", variables))
-    clusters.remember(live, ["ssh://127.0.0.1:1"])
-    clusters.use("live")
+    clusters.write_file(live.inventory, inventory.with_host(inventory.new("live", True), "managers", "one", variables))
+    clusters.store_managers(live, ["ssh://127.0.0.1:1"])
+    clusters.set_current_cluster("live")
 
     def run(line: str, code: int = 0) -> str:
         ended, text = main(line.split()), "".join(capsys.readouterr())
@@ -42,7 +42,7 @@ def swarm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Captur
 
 def use_context(url: str) -> None:
     described = json.dumps({"Endpoints": {"docker": {"Host": url}}})
-    clusters.write(Path("contexts/meta", hashlib.sha256(b"mine").hexdigest(), "meta.json"), described)
+    clusters.write_file(Path("contexts/meta", hashlib.sha256(b"mine").hexdigest(), "meta.json"), described)
     Path("config.json").write_text('{"currentContext": "mine"}')
 
 
@@ -57,18 +57,18 @@ def test_no_verb_takes_the_remembered_cluster_while_docker_names_another(
     monkeypatch.setenv("DOCKER_HOST", "ssh://127.0.0.1:3")
     assert "selects ssh://127.0.0.1:3" in swarm(verb, 1)
     assert "unless you add --cluster live" in swarm("cluster use live")
-    with locked(clusters.load("live")):
+    with locked(clusters.load_cluster("live")):
         assert "another command is changing the hosts of live" in swarm(f"{verb} --cluster live", 1)
 
 
 def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> None:
     Path("mine.ini").write_text("[managers]\none ansible_host=::1\n[workers]\ntwo\n")
-    clusters.write(Path("group_vars/all.yml"), "admin: me\nansible_user: '{{ admin }}'\nansible_port: 1\n")
+    clusters.write_file(Path("group_vars/all.yml"), "admin: me\nansible_user: '{{ admin }}'\nansible_port: 1\n")
     swarm("cluster add old mine.ini")
-    assert clusters.find(None).managers == ("ssh://me@[::1]:1",)
+    assert clusters.find_cluster(None).managers == ("ssh://me@[::1]:1",)
     assert "already a cluster live" in swarm("cluster add live mine.ini", 1)
     swarm("cluster forget old")
-    assert clusters.find(None) is None and clusters.names() == ["live"] and Path("mine.ini").exists()
+    assert clusters.find_cluster(None) is None and clusters.list_names() == ["live"] and Path("mine.ini").exists()
     assert "one:" in Path(swarm("cluster forget live").partition("inventory is ")[2].strip()).read_text()
 
 
@@ -86,11 +86,11 @@ def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> 
     ],
 )
 def test_a_refusal_names_its_cause_and_changes_nothing(swarm: Swarm, line: str, expected: str) -> None:
-    before = clusters.load("live").inventory.read_text()
+    before = clusters.load_cluster("live").inventory.read_text()
     assert expected in swarm(line, 1)
-    assert clusters.find(None).inventory.read_text() == before and clusters.names() == ["live"]
+    assert clusters.find_cluster(None).inventory.read_text() == before and clusters.list_names() == ["live"]
 
 
 def test_a_mistake_in_the_inventory_is_located(swarm: Swarm) -> None:
-    clusters.write(clusters.load("live").inventory, "managers:\n  hosts:\n    one:\n   two:\n")
+    clusters.write_file(clusters.load_cluster("live").inventory, "managers:\n  hosts:\n    one:\n   two:\n")
     assert "inventory.yml:4" in swarm("upgrade", 1)

@@ -102,7 +102,7 @@ async def site(bench, engine, tmp_path, monkeypatch, request, capfd):  # noqa: F
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr(backup_reads, "level_of", lambda client: V0_8)
+    monkeypatch.setattr(backup_reads, "read_feature_level", lambda client: V0_8)
     await bench.store.update(lambda tx: levels.raise_to(tx, V0_8))
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     async with contextlib.AsyncExitStack() as parts:
@@ -250,7 +250,7 @@ async def test_the_off_site_copy_on_sftp(site, tmp_path, tmp_path_factory):
 async def test_a_restore_takes_a_time_and_an_older_cluster_refuses_only_reads(site, monkeypatch):
     await site.bench.service("db", repository="cluster")
     saved = await site.back_up()
-    monkeypatch.setattr(backup_reads, "level_of", lambda client: V0_8 - 1)
+    monkeypatch.setattr(backup_reads, "read_feature_level", lambda client: V0_8 - 1)
     with pytest.raises(ClientError, match="needs feature level 6"):
         await site.run("volume", "files", "db")
     with pytest.raises(ClientError, match="nothing was changed"):

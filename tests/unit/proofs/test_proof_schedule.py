@@ -5,7 +5,7 @@ import base64
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.manager.backups.orders import build_orders
 from swarm_agent.model import session
 from swarm_agent.model.backup.backup_labels import read_plan
 from swarm_agent.model.backup.backups import BackupState, RepositoryCopy
@@ -48,7 +48,7 @@ async def test_the_host_with_the_second_copy_proves_a_backup_each_week(bench):
     assert session.decode_to_node(session.encode_message(orders)) == orders
     assert bench.proof_orders("host1").orders == []
     view = bench.store.view()
-    assert [it.node_id for it in orders_for(view, view.get(Node, "host1")).grants] == ["host3"]
+    assert [it.node_id for it in build_orders(view, view.get(Node, "host1")).grants] == ["host3"]
     await report(bench, "healthy", restore_seconds={"db": 4.0})
     proven = bench.proofs().proven
     assert (bench.proofs().state, proven.snapshot.id, proven.restore_seconds) == ("ok", bench.state().last.id, 4.0)

@@ -18,7 +18,7 @@ from swarm_agent.model.network.overlaps import uses_of
 from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
 from swarm_agent.model.routing.routes import is_router, routing
 from swarm_agent.model.specs import IPAMConfig
-from swarm_client.rules.subnets import span
+from swarm_client.rules.subnets import to_span
 
 from .networks import held_vni, ipv4
 from .node_demand import ADDRESSED, UNPLACED, USING, NodeDemand
@@ -149,7 +149,7 @@ class Reservations:
         for network in networks:
             config, number = ipv4(network), held_vni(network)
             if config is not None:
-                claims.append((self.subnets, span(config.subnet)))
+                claims.append((self.subnets, to_span(config.subnet)))
             if number is not None:
                 claims.append((self.vnis, number))
         return claims

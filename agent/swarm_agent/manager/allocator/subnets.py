@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from swarm_agent.model.report.host_use import HostUse
-from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, Span, find_free, span
+from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, Span, find_free_subnet, to_span
 
 from .pools import Pool
 
@@ -35,9 +35,9 @@ class SubnetPool(Pool[Span]):
     def claims_of_host(self, uses: Iterable[HostUse]) -> list[tuple[Pool[Any], Any]]:
         """The pools and entries to hold for a host."""
         four = [use for use in uses if ":" not in use.subnet]
-        claims: list[tuple[Pool[Any], Any]] = [(self, span(use.subnet)) for use in four if use.is_vital]
+        claims: list[tuple[Pool[Any], Any]] = [(self, to_span(use.subnet)) for use in four if use.is_vital]
         covered = 0
-        for first, last in sorted({span(use.subnet) for use in four if not use.is_vital}, key=_width):
+        for first, last in sorted({to_span(use.subnet) for use in four if not use.is_vital}, key=_width):
             covered += last - first + 1
             claims.append((self._routes, (covered, (first, last))))
         return claims
@@ -45,7 +45,7 @@ class SubnetPool(Pool[Span]):
     def peek(self) -> str | None:
         """Return the first free subnet without holding it, or None if the pools are exhausted."""
         routes = [route for _, route in sorted(self._routes.held, reverse=True)]
-        return find_free(self._pools, self._size, self.held, routes)
+        return find_free_subnet(self._pools, self._size, self.held, routes)
 
 
 def _width(route: Span) -> tuple[int, int]:

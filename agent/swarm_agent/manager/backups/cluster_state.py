@@ -21,7 +21,7 @@ from swarm_client.rules.label_rules import has_zone
 MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
 
 
-def plan_in(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
+def read_state_plan(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
     """Return the plan that these labels ask for; None without labels. Raises BadRequest, FailedPrecondition."""
     for name in labels:
         if name in (BEFORE, COMMAND, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
@@ -43,7 +43,7 @@ def make_coverage(plan: BackupPlan) -> plans.Coverage:
     return plans.Coverage("", plan, (STATE,))
 
 
-def uses(view: Reader) -> dict[str, plans.Coverage]:
+def list_coverages(view: Reader) -> dict[str, plans.Coverage]:
     """Return the backup coverage of each volume and of the cluster's state, by name."""
     state = view.get(BackupState, STATE)
     return (plans.uses(view) if view.all(Volume) else {}) | ({STATE: make_coverage(state.plan)} if state else {})
@@ -72,7 +72,7 @@ def make_state_volume(view: Reader, state: BackupState) -> Volume:
     return Volume(id=STATE, name=STATE, state=VolumeState.READY, node_id=owner, hostname=records.hostname(view, owner))
 
 
-def subject(view: Reader, id_: str) -> Volume | None:
+def get_subject(view: Reader, id_: str) -> Volume | None:
     """Return the volume that the BackupState with this id belongs to. The cluster's state counts as a volume."""
     if id_ != STATE:
         return view.get(Volume, id_)
@@ -81,7 +81,7 @@ def subject(view: Reader, id_: str) -> Volume | None:
 
 def find_subject(view: Reader, name: str) -> Volume:
     """Return the volume with this name, or the one for the cluster's state. Raises NotFound, Conflict."""
-    found = subject(view, STATE) if name == STATE else records.find_volume(view, name)
+    found = get_subject(view, STATE) if name == STATE else records.find_volume(view, name)
     if found is None:
         raise Conflict("the cluster has no state backups", remedy="turn them on with swarm state set")
     return found

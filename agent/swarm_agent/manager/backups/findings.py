@@ -26,29 +26,29 @@ def get_current_search(view: Reader, state: BackupState, volume: Volume) -> Back
     return search if is_current else None
 
 
-def readable(view: Reader, state: BackupState, volume: Volume, node_id: str = "") -> list[Snapshot]:
+def list_readable_backups(view: Reader, state: BackupState, volume: Volume, node_id: str = "") -> list[Snapshot]:
     """Return the backups that this node, or any node that is up, can restore. Without a search, use the stored list."""
     nodes = [it for it in view.all(Node) if not node_is_lost(it) and node_id in ("", it.id)]
     if (search := get_current_search(view, state, volume)) is None:
         hosts = {None, "", *(it.description.hostname for it in nodes)}
-        return [it for it in state.snapshots if it.hostname in hosts] + offsite.snapshots(view, state)
+        return [it for it in state.snapshots if it.hostname in hosts] + offsite.list_snapshots(view, state)
     ids = {it.id for it in nodes}
     usable = [place for place in search.places if not place.is_folder or place.node_id in ids]
     return [snapshot for place in usable for snapshot in place.snapshots]
 
 
-def unlisted(view: Reader, state: BackupState, volume: Volume) -> list[Snapshot]:
+def list_outside_backups(view: Reader, state: BackupState, volume: Volume) -> list[Snapshot]:
     """Return the backups outside the volume's repository.
 
     A copy of a backup in the repository is included only while the data is lost, because a user needs its id if the
     original is damaged."""
     ids = {it.id for it in state.snapshots}
     jobs = set() if state.id != STATE and records.data_is_lost(view, volume) else {it.job for it in state.snapshots}
-    found = (*readable(view, state, volume), *offsite.snapshots(view, state))
+    found = (*list_readable_backups(view, state, volume), *offsite.list_snapshots(view, state))
     return newest_first({it.id: it for it in found if it.id not in ids and it.job not in jobs}.values())
 
 
-def newest(state: BackupState, volume: Volume, snapshots: Iterable[Snapshot]) -> Snapshot | None:
+def find_newest_backup(state: BackupState, volume: Volume, snapshots: Iterable[Snapshot]) -> Snapshot | None:
     """Return the newest backup of the volume's present data; of equal ones, the first."""
     return next(iter(rank_own_backups(state, volume, snapshots)), None)
 
@@ -61,7 +61,11 @@ def rank_own_backups(state: BackupState, volume: Volume, snapshots: Iterable[Sna
 
 def describe_newer(view: Reader, state: BackupState, volume: Volume, found: Iterable[Snapshot] = ()) -> list[str]:
     """Return a warning if the default backup is not the last one made. Without `found`, all known backups count."""
-    known = list(found) or [*readable(view, state, volume), *state.snapshots, *offsite.snapshots(view, state)]
+    known = list(found) or [
+        *list_readable_backups(view, state, volume),
+        *state.snapshots,
+        *offsite.list_snapshots(view, state),
+    ]
     own = rank_own_backups(state, volume, known)
     if not own or (newer := newest_first(own)[0]).job == own[0].job:
         return []
@@ -92,7 +96,11 @@ def select_backups_to_store(state: BackupState, volume: Volume, listed: list[Sna
     """Return the few backups of one place that a recovery may take or name."""
     files = [it for it in listed if not it.dump]
     others = [it for it in listed if not _is_own(state, volume, it)]
-    chosen = (newest(state, volume, listed), newest(state, volume, files), *newest_first(others)[:1])
+    chosen = (
+        find_newest_backup(state, volume, listed),
+        find_newest_backup(state, volume, files),
+        *newest_first(others)[:1],
+    )
     return newest_first({it.id: it for it in chosen if it is not None}.values())
 
 
@@ -117,7 +125,7 @@ def explain_incomplete_search(state: BackupState, volume: Volume, search: Backup
     A place that did not answer may have the newest backup. It is skipped only if the other places have the last backup
     that the cluster knows of, or a later one."""
     failures = list_search_errors(search)
-    found = newest(state, volume, (it for place in search.places for it in place.snapshots))
+    found = find_newest_backup(state, volume, (it for place in search.places for it in place.snapshots))
     is_enough = found is not None and not found.repository and not is_older_than_last(state, found)
     if not failures or is_enough:
         return ""
@@ -142,7 +150,7 @@ def suggest_other_backup(view: Reader, state: BackupState, volume: Volume, job: 
     The leader does not try that backup automatically: a worker could get the off-site keys by reporting a failure."""
     if (failed := job.snapshot) is None:
         return ""
-    known = [*readable(view, state, volume), *state.snapshots, *offsite.snapshots(view, state)]
+    known = [*list_readable_backups(view, state, volume), *state.snapshots, *offsite.list_snapshots(view, state)]
     twin = next((it for it in known if it.offsite and not failed.offsite and it.origin == failed.origin), None)
     host, together = records.hostname(view, job.node_id), bool(job.partner_jobs)
     if twin is not None:
@@ -150,7 +158,7 @@ def suggest_other_backup(view: Reader, state: BackupState, volume: Volume, job: 
         return f"the off-site copy has the same backup {way}"
     usable = {None, "", host}
     earlier = [it for it in known if not it.dump and it.order < failed.order and it.hostname in usable]
-    older = newest(state, volume, earlier) if job.recovery else None
+    older = find_newest_backup(state, volume, earlier) if job.recovery else None
     return (
         f"there is an older backup {format_restore_hint(volume, older, node=host, together=together)}" if older else ""
     )

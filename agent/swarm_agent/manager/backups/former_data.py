@@ -18,7 +18,7 @@ from swarm_agent.store.view import Reader
 from . import offsite, sets, steps
 
 
-def adopt(tx: Tx, name: str, request: AdoptRequest, rng: random.Random) -> Volume:
+def adopt_volume(tx: Tx, name: str, request: AdoptRequest, rng: random.Random) -> Volume:
     """Adopt data. If the volume had it before, make its newest backup the default again. Raises ClusterError."""
     before = records.by_name(tx, name)
     volume = commands.adopt(tx, name, request, rng)
@@ -56,7 +56,7 @@ def _choose_last(view: Reader, state: BackupState, volume: Volume, generation: i
     """Return the backup that was the default at the end of `generation`, numbered so that it is the default now."""
     if state.last is None:
         return None
-    listed = [*state.snapshots, *offsite.snapshots(view, state)]
+    listed = [*state.snapshots, *offsite.list_snapshots(view, state)]
     own = [state.last, *(it for it in listed if it.series == state.series)]
     if state.restored_generation > volume.emptied:
         own += [replace(it, generation=state.restored_generation) for it in listed if it.job == state.restored_from]

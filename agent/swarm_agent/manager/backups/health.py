@@ -13,14 +13,14 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import passwords, places, replication
-from .cluster_state import subject
+from .cluster_state import get_subject
 
 GRACE = 3600 * SECOND
 """How long after its scheduled time a missing backup is overdue."""
 GRACE_WHILE_RUNNING = 12 * GRACE
 
 
-def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
+def assess_backups(view: Reader, volume_id: str, now: int) -> BackupHealth:
     """Return the health of a volume's backups. `now` is in nanoseconds since the epoch."""
     state = view.get(BackupState, volume_id)
     if state is None:
@@ -30,8 +30,8 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
     # A retry does not hide that the backup is overdue.
     overdue = owed is not None and now > owed + (GRACE_WHILE_RUNNING if running and not state.failure else GRACE)
     uncopied = replication.describe_problem(state)
-    volume = subject(view, volume_id)
-    if refused := passwords.problem(state, volume.name if volume else volume_id):
+    volume = get_subject(view, volume_id)
+    if refused := passwords.describe_problem(state, volume.name if volume else volume_id):
         word, problem = "failed", refused
     elif state.failure is not None:
         word, problem = "failed", f"the last backup failed: {state.failure.error}"

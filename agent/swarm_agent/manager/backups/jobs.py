@@ -58,7 +58,7 @@ class TaskIsStarting(Busy):
     kind = STARTING
 
 
-def state_of(view: Reader, volume: Volume) -> BackupState:
+def require_state(view: Reader, volume: Volume) -> BackupState:
     """Return the volume's backup state. Raises Conflict if no service has ever given the volume a repository."""
     state = view.get(BackupState, volume.id)
     if state is None:
@@ -72,7 +72,7 @@ def is_lost(view: Reader, node_id: str) -> bool:
 
 def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
     """Give the volume this job. It replaces a copy job, and the job of a lost host. Raises Conflict."""
-    state = state_of(tx, volume)
+    state = require_state(tx, volume)
     if state.job is not None and state.job.action is not JobAction.COPY:
         host = records.hostname(tx, state.job.node_id)
         if not is_lost(tx, state.job.node_id):
@@ -87,19 +87,19 @@ def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
         raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
     if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
         # The host cannot list the backups that stayed on a former owner's disk.
-        job = replace(job, number=next_number(state))
+        job = replace(job, number=compute_next_number(state))
     if job.action is JobAction.BACKUP and state.id == STATE and levels.current(tx) >= V0_8:
         state = replace(state, changes=digest_changes(tx))
     if job.offsite or (job.snapshot is not None and job.snapshot.offsite):
         offsite.require_setting(tx)
         job = replace(job, offsite=True)
     else:
-        job = replication.assign_peers(tx, places.as_read_by(state, job), volume, job)
+        job = replication.assign_peers(tx, places.adapt_state_to_job(state, job), volume, job)
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
 
 
-def next_number(state: BackupState) -> int:
-    return 1 + max([places.find_highest_number(state), *(it.number for it in offsite.copy_of(state).snapshots)])
+def compute_next_number(state: BackupState) -> int:
+    return 1 + max([places.find_highest_number(state), *(it.number for it in offsite.get_copy(state).snapshots)])
 
 
 def start_backup(
@@ -114,7 +114,7 @@ def start_backup(
     hold: str = "",
 ) -> Started:
     """Back up the volume together with the others of its task. Raises Conflict."""
-    plan = state_of(tx, volume).plan
+    plan = require_state(tx, volume).plan
     if plan.repository != CLUSTER and any(restoring.is_paused(it.spec.labels) for it in tx.all(Cluster)):
         raise Conflict(restoring.WHY_PAUSED)
     group = [find_subject(tx, name) for name in use.together] if use is not None else [volume]
@@ -127,12 +127,14 @@ def start_backup(
     if levels.current(tx) >= V0_8:
         job = replace(job, cause=cause, expire_now=expire_now, hold=hold)
         for member in group:
-            state, others = state_of(tx, member), [it.id for it in group if it.id != member.id]
+            state, others = require_state(tx, member), [it.id for it in group if it.id != member.id]
             tx.update(replace(state, saved_with=others, former_keep=None if expire_now else state.former_keep))
     for member in group:
         # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
         begin_job(
-            tx, member, replace(job, may_create=init or places.may_be_missing(state_of(tx, member), volume.hostname))
+            tx,
+            member,
+            replace(job, may_create=init or places.may_be_missing(require_state(tx, member), volume.hostname)),
         )
     return Started(job=job.id, volumes=[member.name for member in group], hostname=volume.hostname)
 
@@ -164,7 +166,7 @@ def _find_container(tx: Tx, volume: Volume, use: plans.Coverage | None) -> str:
 def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Started:
     """Let the node read the volume's repository. Raises Conflict."""
     job = Job(id=new_id(rng), action=JobAction.LIST, node_id=node.id, started_at=tx.now)
-    state, host = state_of(tx, volume), records.hostname(tx, node.id)
+    state, host = require_state(tx, volume), records.hostname(tx, node.id)
     stayed = places.is_unplaced(state) and node.id != volume.node_id  # the folder may be on the owner's own disk
     if state.plan.repository == CLUSTER:
         stayed = node.id != volume.node_id and all(it.node_id == volume.node_id for it in state.copies)
@@ -174,13 +176,13 @@ def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Sta
 
 def start_offsite_listing(tx: Tx, volume: Volume, rng: random.Random, former: str = "") -> Started:
     """Let a manager read the off-site copy of the volume's repository, or of a `former` one. Raises Conflict."""
-    state, managers = state_of(tx, volume), offsite.rank_managers(tx)
+    state, managers = require_state(tx, volume), offsite.rank_managers(tx)
     if not offsite.is_covered(tx, replace(state, plan=places.find_plan(state, former))):
         raise Conflict(f"the backups of volume {volume.name} have no off-site copy", remedy="see swarm offsite status")
     if not managers:
         raise Conflict("all managers are down")
     job = Job(id=new_id(rng), action=JobAction.LIST, node_id=managers[0].id, started_at=tx.now, offsite=True)
-    begin_job(tx, volume, replace(job, may_create=not offsite.copy_of(state).held, repository=former))
+    begin_job(tx, volume, replace(job, may_create=not offsite.get_copy(state).held, repository=former))
     return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, job.node_id))
 
 
@@ -193,9 +195,9 @@ def start_copy(tx: Tx, volume: Volume, rng: random.Random) -> None:
         tx.update(replace(state, job=replication.assign_peers(tx, state, volume, job)))
 
 
-def cancel(tx: Tx, volume: Volume) -> None:
+def cancel_job(tx: Tx, volume: Volume) -> None:
     """End the volume's job, also for the volumes that share it. Raises Conflict."""
-    job = state_of(tx, volume).job
+    job = require_state(tx, volume).job
     if job is None:
         raise Conflict(f"volume {volume.name} has no running backup or restore")
     if job.committed:
@@ -234,7 +236,7 @@ def record_failure(state: BackupState, outcome: JobOutcome) -> BackupState:
     return replace(state, failure=outcome, failures=failures, retry_at=retry_at)
 
 
-def as_counted(state: BackupState, snapshot: Snapshot) -> Snapshot:
+def apply_restored_generation(state: BackupState, snapshot: Snapshot) -> Snapshot:
     """Return the snapshot with the series and generation that a restore has given it.
 
     This changes only the last backup and its off-site copy."""
@@ -244,11 +246,11 @@ def as_counted(state: BackupState, snapshot: Snapshot) -> Snapshot:
     return last if snapshot.id == last.id else replace(snapshot, series=last.series, generation=last.generation)
 
 
-def newest(state: BackupState, hostname: str = "") -> Snapshot | None:
+def find_newest_backup(state: BackupState, hostname: str = "") -> Snapshot | None:
     """Return the newest backup of the volume's current data; with `hostname`, of those that this host can read.
 
     A late backup of a lost host has an older generation. A restored backup has the generation that its restore
     created."""
-    listed = [as_counted(state, it) for it in state.snapshots]
+    listed = [apply_restored_generation(state, it) for it in state.snapshots]
     own = [it for it in listed if it.series == state.series and not (hostname and places.is_elsewhere(it, hostname))]
     return max(own, key=lambda it: (it.generation, it.order), default=None)

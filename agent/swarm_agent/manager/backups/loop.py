@@ -26,7 +26,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, Reader
 
 from . import cluster_state, former_keep, jobs, offsite, offsite_steps, passwords, places, replication, search, steps
-from .cluster_state import subject
+from .cluster_state import get_subject
 
 log = logging.getLogger(__name__)
 
@@ -58,10 +58,10 @@ class BackupLoop(SingleLoop):
     async def reconcile(self) -> None:
         view, now = self._store.view(), rfc3339(self._clock())
         for state in view.all(BackupState):
-            if subject(view, state.id) is None:
+            if get_subject(view, state.id) is None:
                 await self._store.update(partial(Tx.delete, kind=BackupState, id_=state.id))
-        volumes = [*view.all(Volume), *filter(None, [subject(view, STATE)])]
-        uses = cluster_state.uses(view)
+        volumes = [*view.all(Volume), *filter(None, [get_subject(view, STATE)])]
+        uses = cluster_state.list_coverages(view)
         for volume in volumes:
             known, use = view.get(BackupState, volume.id), uses.get(volume.name)
             has_news = known is not None and (
@@ -80,13 +80,13 @@ class BackupLoop(SingleLoop):
                 await self._start_backup(volume.id, use)
             elif known is not None and replication.needs_copy(self._store.view(), known, volume, now):
                 await self._store.update(partial(jobs.start_copy, volume=volume, rng=self._rng))
-        for volume in volumes if offsite.setting(self._store.view()) is not None else ():
+        for volume in volumes if offsite.get_setting(self._store.view()) is not None else ():
             if self._plan_offsite_step(self._store.view(), volume.id, now) is not None:
                 await self._store.update(partial(self._advance_offsite, volume))
         self.every = PERIOD if self._store.view().all(BackupState) else None
 
     def _advance_volume(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
-        volume, known = subject(tx, volume_id), tx.get(BackupState, volume_id)
+        volume, known = get_subject(tx, volume_id), tx.get(BackupState, volume_id)
         if volume_id == STATE and known is not None:
             use = cluster_state.make_coverage(known.plan)  # a user may have changed it since `use` was read
         if volume is None or (state := steps.apply_labels(known, volume, use, tx.now)) is None:
@@ -107,17 +107,17 @@ class BackupLoop(SingleLoop):
 
     def _plan_offsite_step(self, view: Reader, volume_id: str, now: str) -> BackupState | None:
         """Return the state after the next step of its off-site copy; None if there is no step."""
-        volume, known = subject(view, volume_id), view.get(BackupState, volume_id)
+        volume, known = get_subject(view, volume_id), view.get(BackupState, volume_id)
         if volume is None or known is None:
             return None
-        progress = self._find_progress(offsite.copy_of(known).job)
+        progress = self._find_progress(offsite.get_copy(known).job)
         state = offsite_steps.advance_copy(view, known, volume, progress, now, self._rng)
         return state if state != known else None
 
     def _advance_offsite(self, volume: Volume, tx: Tx) -> None:
         if (state := self._plan_offsite_step(tx, volume.id, tx.now)) is not None:
-            before, error = tx.get(BackupState, volume.id), offsite.copy_of(state).error
-            if before is not None and error not in ("", offsite.copy_of(before).error):
+            before, error = tx.get(BackupState, volume.id), offsite.get_copy(state).error
+            if before is not None and error not in ("", offsite.get_copy(before).error):
                 log.warning("the off-site copy of %s failed: %s", volume.name, error)
             tx.update(state)
 
@@ -151,7 +151,7 @@ class BackupLoop(SingleLoop):
 
     async def _start_backup(self, volume_id: str, use: plans.Coverage) -> None:
         def record_start(tx: Tx, error: str = "") -> None:
-            if (volume := subject(tx, volume_id)) is not None and error:
+            if (volume := get_subject(tx, volume_id)) is not None and error:
                 steps.record_failed_start(tx, volume, error)
             elif volume is not None:
                 steps.start_due_backup(tx, volume, use, self._rng)

@@ -11,11 +11,11 @@ from swarm_agent.store.view import Reader
 from . import findings
 
 
-def of_backups(view: Reader, state: BackupState, volume: Volume) -> dict[str, str]:
+def collect_notes(view: Reader, state: BackupState, volume: Volume) -> dict[str, str]:
     """Return the notes by backup id. The default backup is marked only if it is not the newest."""
     by_job: dict[str, list[str]] = {}
-    listed = newest_first([*state.snapshots, *findings.unlisted(view, state, volume)])
-    if (default := findings.newest(state, volume, listed)) is not None and default.job != listed[0].job:
+    listed = newest_first([*state.snapshots, *findings.list_outside_backups(view, state, volume)])
+    if (default := findings.find_newest_backup(state, volume, listed)) is not None and default.job != listed[0].job:
         by_job[default.job] = ["the default for a restore"]
     if state.restored_from and state.plan.keep:
         by_job.setdefault(state.restored_from, []).append("last restored, so retention keeps it")

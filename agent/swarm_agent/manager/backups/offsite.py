@@ -22,7 +22,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 
-def setting(view: Reader) -> Offsite | None:
+def get_setting(view: Reader) -> Offsite | None:
     """Return the off-site setting, or None if the cluster has no off-site copy."""
     found = view.get(Offsite, OFFSITE)
     return found if found is not None and found.repository else None
@@ -30,23 +30,23 @@ def setting(view: Reader) -> Offsite | None:
 
 def require_setting(view: Reader) -> Offsite:
     """Return the off-site setting. Raises Conflict if the cluster has no off-site copy."""
-    if (found := setting(view)) is None:
+    if (found := get_setting(view)) is None:
         raise Conflict("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
     return found
 
 
 def is_covered(view: Reader, state: BackupState) -> bool:
     """Return whether the off-site copy includes these backups."""
-    return setting(view) is not None and (state.id == STATE or state.plan.repository == CLUSTER)
+    return get_setting(view) is not None and (state.id == STATE or state.plan.repository == CLUSTER)
 
 
-def copy_of(state: BackupState) -> OffsiteCopy:
+def get_copy(state: BackupState) -> OffsiteCopy:
     return state.offsite or OffsiteCopy()
 
 
-def snapshots(view: Reader, state: BackupState) -> list[Snapshot]:
+def list_snapshots(view: Reader, state: BackupState) -> list[Snapshot]:
     """Return the off-site backups as they were last listed, newest first."""
-    return copy_of(state).snapshots if is_covered(view, state) else []
+    return get_copy(state).snapshots if is_covered(view, state) else []
 
 
 def is_behind(state: BackupState) -> bool:
@@ -55,7 +55,7 @@ def is_behind(state: BackupState) -> bool:
     if last is None:
         return False
     # A restored backup counts as one of the volume's series, whichever it came from.
-    return all((it.job, it.time) != (last.job, last.time) for it in copy_of(state).snapshots)
+    return all((it.job, it.time) != (last.job, last.time) for it in get_copy(state).snapshots)
 
 
 class Phase(enum.Enum):
@@ -75,7 +75,7 @@ class Phase(enum.Enum):
 
 def derive_phase(state: BackupState, wanted: Offsite) -> Phase:
     """Derive the phase. The leader's next step and the health that users see both follow from it."""
-    copy = copy_of(state)
+    copy = get_copy(state)
     if copy.job is not None:
         return Phase.RUNNING
     if state.last is None:
@@ -88,9 +88,9 @@ def derive_phase(state: BackupState, wanted: Offsite) -> Phase:
     return Phase.BEHIND if is_behind(state) else Phase.IN_STEP
 
 
-def order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:
+def make_order(view: Reader, state: BackupState, name: str) -> OffsiteOrder:
     """Return what a host needs to open the off-site repository of the volume `name`. Raises ValueError."""
-    if (found := setting(view)) is None or not is_covered(view, state):
+    if (found := get_setting(view)) is None or not is_covered(view, state):
         raise ValueError("the off-site copy is turned off")
     password = plans.access(view, state.plan, name).password
     access = Access(f"{found.repository}/{name}", password, found.secret.encode())
@@ -105,7 +105,7 @@ def rank_managers(view: Reader) -> list[Node]:
     return sorted(found, key=lambda it: (rate_shortage(it), is_drained(it), it.id))
 
 
-def state_password(view: Reader, given: str) -> bytes:
+def read_state_password(view: Reader, given: str) -> bytes:
     """Return the password of the state backups; `given` if they are off. Raises BadRequest if the two differ."""
     state = view.get(BackupState, STATE)
     secret = view.by_name(Secret, state.plan.password_secret) if state is not None else None
@@ -119,7 +119,7 @@ def state_password(view: Reader, given: str) -> bytes:
     return known
 
 
-def declare(tx: Tx, repository: str, keys: str, rng: random.Random, *, append_only: bool) -> None:
+def set_repository(tx: Tx, repository: str, keys: str, rng: random.Random, *, append_only: bool) -> None:
     """Set the repository and its keys. State backups must be on."""
     known = tx.get(Offsite, OFFSITE) or tx.create(Offsite(id=OFFSITE, writers=[tx.all(Cluster)[0].id]))
     if known.repository != repository:
@@ -129,9 +129,9 @@ def declare(tx: Tx, repository: str, keys: str, rng: random.Random, *, append_on
     tx.update(replace(known, repository=repository, secret=keys, append_only=append_only, round=known.round + 1))
 
 
-def turn_off(tx: Tx, rng: random.Random) -> None:
+def disable_copy(tx: Tx, rng: random.Random) -> None:
     """Turn the off-site copy off. No off-site backup is deleted."""
-    if (known := setting(tx)) is not None:
+    if (known := get_setting(tx)) is not None:
         _forget_copies(tx)
         tx.update(replace(_claim_repository(tx, known, rng), repository="", secret=""))
 
@@ -144,13 +144,13 @@ def _forget_copies(tx: Tx) -> None:
             tx.update(replace(state, offsite=None))
 
 
-def sync(tx: Tx, rng: random.Random, *, init: bool, resume: bool) -> None:
+def request_sync(tx: Tx, rng: random.Random, *, init: bool, resume: bool) -> None:
     """Ask for a new state backup, and for a copy and a check of each repository. Raises Conflict."""
     known = require_setting(tx)
     if known.paused and not resume:
         raise Conflict(f"the off-site copy is paused: {PAUSED}")
     for state in tx.all(BackupState):
-        changed = replace(state, offsite=replace(copy_of(state), held=False)) if init else state
+        changed = replace(state, offsite=replace(get_copy(state), held=False)) if init else state
         if known.paused and state.id == STATE and state.plan.repository == CLUSTER:
             changed = replace(changed, last=None)  # so the next backup may create the repository that the hosts took
         if changed != state:
@@ -170,7 +170,7 @@ def _claim_repository(tx: Tx, known: Offsite, rng: random.Random) -> Offsite:
     return replace(known, writers=writers, claimed_at=tx.now, paused=False)
 
 
-def after_restore(tx: Tx) -> None:
+def pause_restored_copy(tx: Tx) -> None:
     """Pause the copy in a state that was just restored. It may be a trial beside the cluster that it came from."""
     if (known := tx.get(Offsite, OFFSITE)) is None:
         return

@@ -13,22 +13,22 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import jobs, offsite, offsite_steps
-from .cluster_state import subject
+from .cluster_state import get_subject
 from .health import GRACE, GRACE_WHILE_RUNNING
-from .offsite import Phase, copy_of, derive_phase
+from .offsite import Phase, derive_phase, get_copy
 
 UNCHECKED = int(2 * offsite_steps.CHECK_EVERY) * SECOND
 """A copy that no host has checked for so long counts as late."""
 
 
-def status(view: Reader, now: int) -> OffsiteStatus:
+def build_status(view: Reader, now: int) -> OffsiteStatus:
     """Return the status of all off-site copies. `now` is in nanoseconds since the epoch."""
-    setting, of_state = offsite.setting(view), view.get(BackupState, STATE)
+    setting, of_state = offsite.get_setting(view), view.get(BackupState, STATE)
     password = of_state.plan.password_secret if of_state is not None else ""
     if setting is None:
         return OffsiteStatus(password_secret=password)
     ids = [STATE, *(it.id for it in sorted(view.all(Volume), key=lambda it: it.name))]
-    copies = [health(view, id_, now) for id_ in ids] + _list_unmanaged_volumes(view)
+    copies = [assess_copy(view, id_, now) for id_ in ids] + _list_unmanaged_volumes(view)
     return OffsiteStatus(
         repository=setting.repository,
         paused=setting.paused,
@@ -47,23 +47,23 @@ def _list_unmanaged_volumes(view: Reader) -> list[OffsiteHealth]:
     return [OffsiteHealth(volume=name, reason="it is not managed, so it has no backups") for name in sorted(names)]
 
 
-def newest(view: Reader, volume_id: str) -> Snapshot | None:
+def find_newest_backup(view: Reader, volume_id: str) -> Snapshot | None:
     """Return the newest backup of the present data that a restore would find after the loss of all hosts."""
     state = view.get(BackupState, volume_id)
     if state is None or (volume_id != STATE and not _is_described(view, state)):
         return None
-    found = jobs.newest(replace(state, snapshots=offsite.snapshots(view, state)))
+    found = jobs.find_newest_backup(replace(state, snapshots=offsite.list_snapshots(view, state)))
     return replace(found, offsite=True) if found is not None else None
 
 
 def _is_described(view: Reader, state: BackupState) -> bool:
     """Return whether the newest off-site state backup knows this volume and its password."""
-    saved, copy = newest(view, STATE), copy_of(state)
+    saved, copy = find_newest_backup(view, STATE), get_copy(state)
     return saved is not None and bool(copy.description) and saved.number >= copy.state_number
 
 
-def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
-    setting, state, volume = offsite.setting(view), view.get(BackupState, volume_id), subject(view, volume_id)
+def assess_copy(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
+    setting, state, volume = offsite.get_setting(view), view.get(BackupState, volume_id), get_subject(view, volume_id)
     name = volume.name if volume is not None else volume_id
     if setting is None:
         return OffsiteHealth(volume=name, reason="the cluster has no off-site copy")
@@ -73,7 +73,7 @@ def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
         return OffsiteHealth(volume=name, reason=f"its backups go to {state.plan.repository}")
     if not offsite_steps.can_open(view, state, volume):
         return OffsiteHealth(volume=name, reason=f"the secret {state.plan.password_secret} with its password is gone")
-    copy, last = copy_of(state), newest(view, volume_id)
+    copy, last = get_copy(state), find_newest_backup(view, volume_id)
     last_time = state.find_last_time(last, copy.snapshots)
     if setting.paused:
         return OffsiteHealth(volume=name, state="paused", last=last, last_time=last_time)
@@ -91,7 +91,7 @@ def health(view: Reader, volume_id: str, now: int) -> OffsiteHealth:
 
 
 def _judge_copy(view: Reader, setting: Offsite, state: BackupState, now: int) -> tuple[str, str]:
-    copy = copy_of(state)
+    copy = get_copy(state)
     if copy.error:
         return "failed", copy.error
     if copy.foreign_at > setting.claimed_at:
@@ -113,11 +113,11 @@ def _judge_copy(view: Reader, setting: Offsite, state: BackupState, now: int) ->
         return "late", f"no manager has checked it since {copy.checked_at[:16]}Z"
     if state.id != STATE and not _is_described(view, state):
         return "copying", ""
-    return "ok" if newest(view, state.id) is not None else "waiting", ""
+    return "ok" if find_newest_backup(view, state.id) is not None else "waiting", ""
 
 
 def _is_busy(view: Reader, setting: Offsite, state: BackupState) -> bool:
-    copy, phase = copy_of(state), derive_phase(state, setting)
+    copy, phase = get_copy(state), derive_phase(state, setting)
     if phase is Phase.RUNNING or phase.needs_job_now:
         return True
     if state.id == STATE and offsite_steps.needs_state_backup(view, state):

@@ -20,7 +20,7 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import jobs, offsite, replication, steps
-from .offsite import Phase, copy_of, derive_phase
+from .offsite import Phase, derive_phase, get_copy
 
 AT_ONCE = 2  # jobs of volumes; the state's does not wait for them
 RETRY = 300.0  # seconds after a failure
@@ -31,13 +31,13 @@ def advance_copy(
     view: Reader, state: BackupState, volume: Volume, progress: JobProgress | None, now: str, rng: random.Random
 ) -> BackupState:
     """Return the state after the off-site copy's next step. `progress` comes from the host of the off-site job."""
-    if (setting := offsite.setting(view)) is None or setting.paused:
+    if (setting := offsite.get_setting(view)) is None or setting.paused:
         return state
     state = replace(state, offsite=_update_description(view, setting, state))
     state = replace(state, offsite=_follow_job(view, state, volume, progress, now))
     if state.id == STATE:
         state = _request_state_backup(view, state, now)
-    copy = copy_of(state)
+    copy = get_copy(state)
     since = (copy.behind_since or now) if is_lacking(view, state) else ""
     copy = replace(copy, behind_since=since)
     if _is_due(view, setting, state, volume, now) and (job := _make_job(view, state, volume, now, rng)) is not None:
@@ -59,19 +59,19 @@ def digest_description(view: Reader, setting: Offsite, state: BackupState) -> st
 
 
 def _update_description(view: Reader, setting: Offsite, state: BackupState) -> OffsiteCopy:
-    copy, of_state, digest = copy_of(state), view.get(BackupState, STATE), digest_description(view, setting, state)
+    copy, of_state, digest = get_copy(state), view.get(BackupState, STATE), digest_description(view, setting, state)
     if digest == copy.description or of_state is None:
         return copy
     running = of_state.job.number if of_state.job is not None else 0
-    return replace(copy, description=digest, state_number=max(jobs.next_number(of_state), running + 1))
+    return replace(copy, description=digest, state_number=max(jobs.compute_next_number(of_state), running + 1))
 
 
 def compute_required_number(view: Reader, of_state: BackupState) -> int:
     """Return the lowest number that the last state backup must have.
 
     A restore uses the highest number, and a restored cluster may not have known all off-site backups."""
-    numbers = [copy_of(it).state_number for it in view.all(BackupState) if it.id != STATE]
-    copy, last = copy_of(of_state), of_state.last
+    numbers = [get_copy(it).state_number for it in view.all(BackupState) if it.id != STATE]
+    copy, last = get_copy(of_state), of_state.last
     others = [it.number + 1 for it in copy.snapshots if last is None or it.origin != last.origin]
     return max(copy.state_number, *numbers, *others, 0)
 
@@ -82,7 +82,7 @@ def needs_state_backup(view: Reader, of_state: BackupState) -> bool:
 
 def _request_state_backup(view: Reader, state: BackupState, now: str) -> BackupState:
     """Make a state backup due, once for each reason. If it fails, it is tried again like a scheduled one."""
-    copy = copy_of(state)
+    copy = get_copy(state)
     if state.job is not None and state.job.action is not JobAction.COPY:
         return state
     if not needs_state_backup(view, state) or copy.asked == make_request_id(view, state):
@@ -91,7 +91,7 @@ def _request_state_backup(view: Reader, state: BackupState, now: str) -> BackupS
 
 
 def make_request_id(view: Reader, of_state: BackupState) -> str:
-    return f"{copy_of(of_state).description}-{compute_required_number(view, of_state)}"
+    return f"{get_copy(of_state).description}-{compute_required_number(view, of_state)}"
 
 
 def is_lacking(view: Reader, state: BackupState) -> bool:
@@ -107,7 +107,7 @@ def is_lacking(view: Reader, state: BackupState) -> bool:
 def _follow_job(
     view: Reader, state: BackupState, volume: Volume, progress: JobProgress | None, now: str
 ) -> OffsiteCopy:
-    copy = copy_of(state)
+    copy = get_copy(state)
     if (job := copy.job) is None:
         return copy
     result = next((it for it in progress.results if it.volume_id == state.id), None) if progress else None
@@ -130,14 +130,14 @@ def _is_restoring(state: BackupState) -> bool:
 
 def can_open(view: Reader, state: BackupState, volume: Volume) -> bool:
     try:
-        offsite.order(view, state, volume.name)
+        offsite.make_order(view, state, volume.name)
     except ValueError:
         return False
     return True
 
 
 def _finish_job(view: Reader, state: BackupState, result: PartResult, error: str, now: str) -> OffsiteCopy:
-    copy = copy_of(state)
+    copy = get_copy(state)
     copy = replace(steps.record_offsite_list(view, copy, result), job=None, round=copy.job_round, ended_at=now)
     is_unchanged = state.last is not None and state.last.id == copy.job_wants
     if not error and is_unchanged and offsite.is_behind(replace(state, offsite=copy)):
@@ -158,7 +158,7 @@ def _has_passed(since: str, seconds: float, now: str) -> bool:
 
 
 def _is_due(view: Reader, setting: Offsite, state: BackupState, volume: Volume, now: str) -> bool:
-    copy, phase = copy_of(state), derive_phase(state, setting)
+    copy, phase = get_copy(state), derive_phase(state, setting)
     if phase in (Phase.RUNNING, Phase.NO_BACKUP) or _is_restoring(state) or not can_open(view, state, volume):
         return False
     if state.id == STATE:
@@ -178,9 +178,9 @@ def _has_turn(view: Reader, setting: Offsite) -> bool:
     The state is copied first, because a restore accepts a volume's backups only from the writers that its state
     knows."""
     of_state = view.get(BackupState, STATE)
-    if of_state is None or copy_of(of_state).writer != setting.writers[-1]:
+    if of_state is None or get_copy(of_state).writer != setting.writers[-1]:
         return False
-    return sum(copy_of(it).job is not None for it in view.all(BackupState) if it.id != STATE) < AT_ONCE
+    return sum(get_copy(it).job is not None for it in view.all(BackupState) if it.id != STATE) < AT_ONCE
 
 
 def _make_job(view: Reader, state: BackupState, volume: Volume, now: str, rng: random.Random) -> Job | None:
@@ -189,7 +189,7 @@ def _make_job(view: Reader, state: BackupState, volume: Volume, now: str, rng: r
     if not managers or state.last is None:
         return None
     is_here = state.plan.repository == CLUSTER
-    holders = replication.nodes_with(view, state, state.last) if is_here else {volume.node_id}
+    holders = replication.find_holders(view, state, state.last) if is_here else {volume.node_id}
     # Only a repository in the cluster can be fetched from another host.
     node_id = min(managers, key=lambda it: (rate_shortage(it) if is_here else 0, it.id not in holders)).id
     return Job(
@@ -197,6 +197,6 @@ def _make_job(view: Reader, state: BackupState, volume: Volume, now: str, rng: r
         action=JobAction.OFFSITE,
         node_id=node_id,
         started_at=now,
-        may_create=not copy_of(state).held,
+        may_create=not get_copy(state).held,
         holders=sorted(holders) if is_here and node_id not in holders else [],
     )

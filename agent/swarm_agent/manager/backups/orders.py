@@ -19,19 +19,19 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import former_keep, offsite, places, spared
-from .cluster_state import subject
+from .cluster_state import get_subject
 
 
-def orders_for(view: Reader, node: Node) -> BackupOrders | None:
+def build_orders(view: Reader, node: Node) -> BackupOrders | None:
     """Return the node's backup orders, or None in a cluster without backups."""
     # A restored folder stays until the host has made it the volume's data.
     kept = [it for it in view.find(Volume, node_id=node.id) if it.origin is DataOrigin.RESTORE]
     parts: dict[str, list[Part]] = {volume.copy_id: [] for volume in kept}
     for state in view.find(BackupState, node_id=node.id):
-        volume = subject(view, state.id)
+        volume = get_subject(view, state.id)
         if volume is not None and state.job is not None and not state.job.committed:
             with contextlib.suppress(ValueError):  # a secret is gone, so the loop ends the job
-                part = _build_part(view, places.as_read_by(state, state.job), state.job, volume)
+                part = _build_part(view, places.adapt_state_to_job(state, state.job), state.job, volume)
                 parts.setdefault(state.job.id, []).append(part)
     parts |= _build_offsite_parts(view, node)
     if not parts and not view.all(BackupState):
@@ -43,17 +43,17 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
 def _build_offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
     parts = {}
     for state in view.all(BackupState) if node.manager_status is not None else ():
-        job = offsite.copy_of(state).job
-        if job is not None and job.node_id == node.id and (volume := subject(view, state.id)) is not None:
+        job = offsite.get_copy(state).job
+        if job is not None and job.node_id == node.id and (volume := get_subject(view, state.id)) is not None:
             with contextlib.suppress(ValueError):
-                order = replace(offsite.order(view, state, volume.name), check=offsite.copy_of(state).job_checks)
+                order = replace(offsite.make_order(view, state, volume.name), check=offsite.get_copy(state).job_checks)
                 parts[job.id] = [replace(_build_part(view, state, job, volume), offsite=order)]
     return parts
 
 
 def _build_part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
     access = Access(CLUSTER, b"") if job.action is JobAction.COPY else plans.access(view, state.plan, volume.name)
-    order = offsite.order(view, state, volume.name) if job.offsite else None
+    order = offsite.make_order(view, state, volume.name) if job.offsite else None
     return Part(
         volume_id=volume.id,
         name=volume.name,
@@ -63,7 +63,7 @@ def _build_part(view: Reader, state: BackupState, job: Job, volume: Volume) -> P
         access=order.access if order is not None else access,
         mirroring=_build_mirroring(view, state, job) if state.plan.repository == CLUSTER and order is None else None,
         offsite=order,
-        spared=spared.of_volume(view, state, volume.name),
+        spared=spared.list_protected_jobs(view, state, volume.name),
         held=spared.list_held_sets(view, state, job),
     )
 
@@ -84,9 +84,9 @@ def _build_mirroring(view: Reader, state: BackupState, job: Job) -> Mirroring:
 def _list_job_grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     grants = []
     for state in view.all(BackupState):
-        for job in filter(None, (state.job, offsite.copy_of(state).job)):
+        for job in filter(None, (state.job, offsite.get_copy(state).job)):
             is_peer = node.id in job.holders or node.id in job.keepers
-            if is_peer and (volume := subject(view, state.id)):
+            if is_peer and (volume := get_subject(view, state.id)):
                 grants.append(RepositoryGrant(volume.name, job.id, job.node_id))
     return sorted(grants)
 
@@ -96,9 +96,9 @@ def _list_proof_grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     grants = []
     for run in runs:
         for source in run.sources:
-            if node.id in source.holders and (volume := subject(view, source.volume_id)):
+            if node.id in source.holders and (volume := get_subject(view, source.volume_id)):
                 grants.append(RepositoryGrant(volume.name, run.id, run.node_id))
     return sorted(grants)
 
 
-FEED = Feed(kinds=(BackupState, ProofState, Volume, Offsite), compute=orders_for)
+FEED = Feed(kinds=(BackupState, ProofState, Volume, Offsite), compute=build_orders)

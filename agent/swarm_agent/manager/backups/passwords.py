@@ -55,7 +55,7 @@ def record_job_result(state: BackupState, job: Job, error: str) -> BackupState:
     return state if error else replace(state, password_refused=False, former_password="")
 
 
-def problem(state: BackupState, name: str) -> str:
+def describe_problem(state: BackupState, name: str) -> str:
     """Return a message if the password is known to be wrong, or ""."""
     if not state.password_refused:
         return ""
@@ -71,4 +71,4 @@ def advise_password(state: BackupState) -> str:
 
 
 def is_unreadable(state: BackupState, backup: Snapshot) -> bool:
-    return state.password_refused or (backup.offsite and WRONG in offsite.copy_of(state).error)
+    return state.password_refused or (backup.offsite and WRONG in offsite.get_copy(state).error)

@@ -14,7 +14,7 @@ from swarm_agent.model.backup.backups import (
     newest_first,
 )
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 MAX_FORMER = 3  # repositories
 
@@ -65,7 +65,7 @@ def is_owed_after_move(state: BackupState, volume: Volume) -> bool:
     return state.last.generation < volume.generation and is_elsewhere(state.last, volume.hostname)
 
 
-def left_by_move(state: BackupState, name: str, hostname: str) -> str:
+def describe_left_backups(state: BackupState, name: str, hostname: str) -> str:
     """Return which backups a move of the volume from this host leaves behind; "" if none."""
     if not (kept := _describe_local_backups(state, name, hostname)):
         return ""
@@ -73,7 +73,7 @@ def left_by_move(state: BackupState, name: str, hostname: str) -> str:
     return f"{kept}, and a move does not transfer them; {then}"
 
 
-def lost_by_removal(state: BackupState, name: str, hostname: str) -> str:
+def describe_lost_backups(state: BackupState, name: str, hostname: str) -> str:
     """Return which backups are lost if this host is removed, or ""."""
     if not (kept := _describe_local_backups(state, name, hostname)):
         return ""
@@ -89,7 +89,7 @@ def lost_by_removal(state: BackupState, name: str, hostname: str) -> str:
 def _describe_local_backups(state: BackupState, name: str, hostname: str) -> str:
     count = sum(it.hostname == hostname for it in state.snapshots)
     folder = f"{state.plan.repository}/{name}"
-    return f"volume {name} has {counted(count, 'backup')} in {folder} on the disk of {hostname}" if count else ""
+    return f"volume {name} has {format_count(count, 'backup')} in {folder} on the disk of {hostname}" if count else ""
 
 
 # --- former repositories ---------------------------------------------------------------------------------------------
@@ -117,7 +117,7 @@ def find_plan(state: BackupState, repository: str) -> BackupPlan:
     return next((it.plan for it in state.former if it.plan.repository == repository), state.plan)
 
 
-def as_read_by(state: BackupState, job: Job) -> BackupState:
+def adapt_state_to_job(state: BackupState, job: Job) -> BackupState:
     """Return the state as a job on a former repository must see it."""
     if not job.repository:
         return state

@@ -24,7 +24,7 @@ from swarm_agent.store.view import Reader
 from . import findings, jobs, service_start, sets
 
 
-def plan(view: Reader, lost: str, target: str, now: int, *, allow_mix: bool = False) -> list[Recovery]:
+def plan_recovery(view: Reader, lost: str, target: str, now: int, *, allow_mix: bool = False) -> list[Recovery]:
     """Return what would happen to each volume whose data is lost with this node.
 
     With `allow_mix`, each gets its newest backup, whether or not that set is complete. Raises NotFound, Conflict."""
@@ -93,7 +93,7 @@ def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners
     warnings += _describe_time_mismatch(view, volume, usable, () if allow_mix else entry.partners)
     warnings += findings.describe_newer(view, state, volume) if state is not None else []
     if state is not None and usable is not None:  # clients compare plans by it
-        usable = replace(usable, generation=jobs.as_counted(state, usable).generation)
+        usable = replace(usable, generation=jobs.apply_restored_generation(state, usable).generation)
     return replace(
         entry, snapshot=usable, place=place, lack=_explain_missing_backup(view, volume, usable), warnings=warnings
     )
@@ -101,15 +101,17 @@ def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners
 
 def _choose_set_backup(view: Reader, volume: Volume) -> sets.SetChoice:
     intact = {partner.name: "" for _, partner in sets.list_partners(view, volume) if _find_intact_node(view, partner)}
-    return sets.choose_backup(view, volume, partial(findings.readable, view), intact | sets.find_settled(view, volume))
+    return sets.choose_backup(
+        view, volume, partial(findings.list_readable_backups, view), intact | sets.find_settled(view, volume)
+    )
 
 
 def _find_readable_copy(view: Reader, volume: Volume, node_id: str, snapshot: Snapshot | None) -> Snapshot | None:
     """Return this backup, or a copy of it, in a place that the node can read."""
     if snapshot is None or (state := view.get(BackupState, volume.id)) is None:
         return None
-    copies = [it for it in findings.readable(view, state, volume, node_id) if it.job == snapshot.job]
-    return findings.newest(state, volume, copies)
+    copies = [it for it in findings.list_readable_backups(view, state, volume, node_id) if it.job == snapshot.job]
+    return findings.find_newest_backup(state, volume, copies)
 
 
 def _find_intact_node(view: Reader, volume: Volume) -> str:
@@ -130,7 +132,11 @@ def _find_intact_node(view: Reader, volume: Volume) -> str:
 
 def _find_newest_backup(view: Reader, volume: Volume) -> Snapshot | None:
     state = view.get(BackupState, volume.id)
-    return findings.newest(state, volume, findings.readable(view, state, volume)) if state else None
+    return (
+        findings.find_newest_backup(state, volume, findings.list_readable_backups(view, state, volume))
+        if state
+        else None
+    )
 
 
 def _find_required_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:
@@ -173,7 +179,7 @@ def list_newer_data_warnings(view: Reader, volume: Volume, snapshot: Snapshot | 
     if (snapshot is None or is_behind) and any(it == CLUSTER or it.startswith("/") for it in repositories):
         down = sorted(it.description.hostname for it in view.all(Node) if node_is_lost(it) and it.id != volume.node_id)
         found += [f"{host} is down and may have backups of this volume" for host in down]
-    foreign = findings.find_newest_foreign(state, volume, findings.readable(view, state, volume))
+    foreign = findings.find_newest_foreign(state, volume, findings.list_readable_backups(view, state, volume))
     if foreign is not None and (snapshot is None or foreign.order > snapshot.order):
         found.append(f"there is a backup of other data under its name, {findings.format_restore_hint(volume, foreign)}")
     return found
@@ -202,7 +208,9 @@ def _explain_missing_backup(view: Reader, volume: Volume, snapshot: Snapshot | N
         search = findings.get_current_search(view, state, volume)
         return "it has no backup of its current data" + (f" in {findings.describe_places(search)}" if search else "")
     lack = f"its newest backup, of {snapshot.time[:19]}Z, is a dump, which only the database's own tool can load"
-    files = findings.newest(state, volume, (it for it in findings.readable(view, state, volume) if not it.dump))
+    files = findings.find_newest_backup(
+        state, volume, (it for it in findings.list_readable_backups(view, state, volume) if not it.dump)
+    )
     return f"{lack}; its files have an older backup, {findings.format_restore_hint(volume, files)}" if files else lack
 
 

@@ -18,7 +18,7 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import offsite
-from .cluster_state import subject
+from .cluster_state import get_subject
 
 COPIES = 2
 CANDIDATES = 4  # hosts that one job asks to take the second copy
@@ -62,13 +62,13 @@ def _find_reachable_copies(view: Reader, state: BackupState) -> dict[str, Reposi
     return {it.node_id: it for it in state.copies if not node_is_lost(view.get(Node, it.node_id))}
 
 
-def nodes_with(view: Reader, state: BackupState, snapshot: Snapshot) -> set[str]:
+def find_holders(view: Reader, state: BackupState, snapshot: Snapshot) -> set[str]:
     """Return the nodes that are up and have this backup."""
     return {id_ for id_, copy in _find_reachable_copies(view, state).items() if copy.has(snapshot)}
 
 
 def _find_holders_of_last(view: Reader, state: BackupState) -> set[str]:
-    return nodes_with(view, state, state.last) if state.last else set()
+    return find_holders(view, state, state.last) if state.last else set()
 
 
 def _rank_nodes(view: Reader, state: BackupState, volume: Volume) -> list[str]:
@@ -136,7 +136,7 @@ def _awaits_reboot(view: Reader, state: BackupState, now: str) -> bool:
     return any(node_is_lost(node) and seconds_between(node.updated_at, now) < REBOOT for node in nodes)
 
 
-def not_handed_over(view: Reader, node_id: str) -> list[str]:
+def list_pending_handovers(view: Reader, node_id: str) -> list[str]:
     """Return the repositories that a drained node must still pass on before it is removed, each with its obstacle."""
     others = [node for node in view.all(Node) if node.id != node_id and not node_is_lost(node)]
     undrained = [node for node in others if not is_drained(node)]
@@ -144,7 +144,7 @@ def not_handed_over(view: Reader, node_id: str) -> list[str]:
     found = []
     for state in view.all(BackupState):
         current = _find_holders_of_last(view, state)
-        if node_id not in current or (volume := subject(view, state.id)) is None:
+        if node_id not in current or (volume := get_subject(view, state.id)) is None:
             continue
         needed = min(wanted, 1) if volume.node_id == node_id else wanted  # an owner keeps its copy
         if len(current - {node_id}) < needed:
@@ -164,7 +164,11 @@ def describe_problem(state: BackupState) -> str:
 
 def describe_risk(view: Reader, state: BackupState, volume: Volume) -> str:
     """Return a warning if the last backup would be lost with the volume's owner, or ""."""
-    if state.plan.repository != CLUSTER or state.last is None or nodes_with(view, state, state.last) - {volume.node_id}:
+    if (
+        state.plan.repository != CLUSTER
+        or state.last is None
+        or find_holders(view, state, state.last) - {volume.node_id}
+    ):
         return ""
     if offsite.is_covered(view, state) and not offsite.is_behind(state):
         return ""

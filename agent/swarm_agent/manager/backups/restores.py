@@ -32,11 +32,11 @@ MIN_PREFIX = 4  # characters of a backup's id
 
 def start_restore(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
     """Check a restore, and start it unless it is a dry run. Raises BadRequest, NotFound, Conflict."""
-    state = jobs.state_of(tx, volume)
+    state = jobs.require_state(tx, volume)
     snapshot = _choose_backup(tx, volume, state, request)
     if request.to:
         _check_new_name(tx, request.to)
-        node = reader(tx, volume, request.node)
+        node = choose_reader(tx, volume, request.node)
         if disk_is_full(node) and not request.node:
             node = _find_stand_in(tx, state, snapshot) or node
     else:
@@ -102,7 +102,7 @@ def _find_stand_in(view: Reader, state: BackupState, snapshot: Snapshot) -> Node
     return next((it for it in offsite.rank_managers(view) if accepts_tasks(it) and not disk_is_full(it)), None)
 
 
-def reader(view: Reader, volume: Volume, term: str) -> Node:
+def choose_reader(view: Reader, volume: Volume, term: str) -> Node:
     """Choose the node that reads the repository: the named one, the owner, one with a copy, or any. Raises Conflict."""
     if term:
         return recovery.find_ready_node(view, term)
@@ -118,17 +118,19 @@ def reader(view: Reader, volume: Volume, term: str) -> Node:
 
 def _choose_backup(view: Reader, volume: Volume, state: BackupState, request: VolumeRestoreRequest) -> Snapshot:
     hint, term = f"see swarm volume backups {volume.name}", request.snapshot
-    listed = [*state.snapshots, *offsite.snapshots(view, state)]
+    listed = [*state.snapshots, *offsite.list_snapshots(view, state)]
     searched = []
     if (
         findings.get_current_search(view, state, volume) is not None
     ):  # those of the chosen node first, so that it can read them
         node_id = recovery.find_ready_node(view, request.node).id if request.node else ""
-        searched = findings.readable(view, state, volume, node_id) + findings.readable(view, state, volume)
+        searched = findings.list_readable_backups(view, state, volume, node_id) + findings.list_readable_backups(
+            view, state, volume
+        )
     elif state.last is not None and state.last.repository:
         listed.append(state.last)
     if not term:
-        if (newest := findings.newest(state, volume, searched or listed)) is None:
+        if (newest := findings.find_newest_backup(state, volume, searched or listed)) is None:
             others = "only backups of earlier data under its name; name one" if searched or listed else "no backup"
             raise NotFound(f"volume {volume.name} has {others}; {hint}")
         return newest
@@ -180,7 +182,7 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
 
 def _list_warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapshot) -> list[str]:
     found, saved_together = [], {volume.id, *(partner.id for _, partner in sets.list_partners(view, volume))}
-    if findings.newest(state, volume, [snapshot]) is None:
+    if findings.find_newest_backup(state, volume, [snapshot]) is None:
         found.append("this backup holds earlier data of that name, possibly from another cluster")
     if jobs.is_lost(view, volume.node_id):
         found.append(f"{volume.hostname} must be switched off: if it is only disconnected, its task still runs")

@@ -50,9 +50,9 @@ def is_running(state: BackupState) -> bool:
     return state.search is not None and state.search.is_running
 
 
-def start(tx: Tx, volume: Volume, reader: Node, rng: random.Random) -> Started:
+def start_search(tx: Tx, volume: Volume, reader: Node, rng: random.Random) -> Started:
     """Begin a search, or join the one that runs. `reader` reads what any host can read. Raises Conflict."""
-    state = jobs.state_of(tx, volume)
+    state = jobs.require_state(tx, volume)
     search = state.search
     if search is None or not search.is_running:
         search = BackupSearch(
@@ -74,7 +74,7 @@ def _list_places(view: Reader, state: BackupState, reader: Node) -> Iterator[Sea
     for plan in plans:
         for node in (reader, *others) if plan.repository.startswith("/") else (reader,):
             yield SearchPlace(repository=plan.repository, node_id=node.id, hostname=records.hostname(view, node.id))
-    if offsite.setting(view) is not None and any(plan.repository == CLUSTER for plan in plans):
+    if offsite.get_setting(view) is not None and any(plan.repository == CLUSTER for plan in plans):
         yield SearchPlace(repository=CLUSTER, offsite=True)
 
 
@@ -100,7 +100,7 @@ def advance_search(tx: Tx, volume: Volume, rng: random.Random) -> None:
             except Conflict as error:
                 tx.update(replace(state, search=search.answered(replace(place, error=str(error)))))
             else:
-                tx.update(replace(jobs.state_of(tx, volume), search=replace(search, job=job)))
+                tx.update(replace(jobs.require_state(tx, volume), search=replace(search, job=job)))
 
 
 def _ask_place(tx: Tx, state: BackupState, volume: Volume, place: SearchPlace, rng: random.Random) -> str:
@@ -165,7 +165,7 @@ def _end_search(state: BackupState, search: BackupSearch, now: str, error: str) 
     return replace(state, search=replace(search, job="", is_running=False), outcomes=outcomes)
 
 
-def shown_job(state: BackupState) -> Job | None:
+def describe_job(state: BackupState) -> Job | None:
     """Return the volume's job as clients see it: a search is one listing, from its first place to its last."""
     search = state.search
     if search is None or not search.is_running:

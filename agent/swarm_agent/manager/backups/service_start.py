@@ -22,7 +22,7 @@ def describe_missing_images(view: Reader, volume: Volume) -> list[str]:
     ]
 
 
-def unstarted(view: Reader, volume: Volume) -> Unstarted | None:
+def find_unstarted_service(view: Reader, volume: Volume) -> Unstarted | None:
     """Return why a service of the volume has not started, according to its tasks, or None.
 
     This also covers a tag that a registry has deleted, and clusters below level 4."""

@@ -24,7 +24,7 @@ from swarm_agent.store.view import Reader
 from . import findings, jobs, restores, sets
 
 
-def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
+def start_restore(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
     """Check a restore, and start it unless it is a dry run. Raises ClusterError."""
     if sum(map(bool, (request.to, request.together, request.allow_mix))) > 1:
         raise BadRequest("--to, --together and --allow-mix exclude each other")
@@ -34,7 +34,7 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
     if not request.snapshot and not request.allow_mix:
         is_recovery = records.data_is_lost(tx, volume) and not request.together
         settled = sets.find_settled(tx, volume) if is_recovery else {}
-        choice = sets.choose_backup(tx, volume, partial(findings.readable, tx), settled)
+        choice = sets.choose_backup(tx, volume, partial(findings.list_readable_backups, tx), settled)
         if choice.note and choice.snapshot is not None:
             request = replace(request, snapshot=choice.snapshot.id)
     started = restores.start_restore(tx, volume, request, rng)
@@ -51,7 +51,7 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
 
 
 def _list_backups(view: Reader, state: BackupState, volume: Volume) -> list[Snapshot]:
-    return [*findings.readable(view, state, volume), *state.snapshots]
+    return [*findings.list_readable_backups(view, state, volume), *state.snapshots]
 
 
 def _find_twin(view: Reader, state: BackupState, partner: Volume, snapshot: Snapshot) -> Snapshot | None:
@@ -110,7 +110,7 @@ def _start_partners(
         others.append(restores.start_restore(tx, partner, replace(theirs, dry_run=request.dry_run), rng))
         members.append((partner, others[-1].job))
     for member, _ in () if request.dry_run else members:
-        state = jobs.state_of(tx, member)
+        state = jobs.require_state(tx, member)
         assert state.job is not None
         partner_jobs = {other.id: job for other, job in members if other is not member}
         tx.update(replace(state, job=replace(state.job, partner_jobs=partner_jobs)))

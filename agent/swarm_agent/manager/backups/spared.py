@@ -9,7 +9,7 @@ from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.store.view import Reader
 
 
-def of_volume(view: Reader, state: BackupState, volume: str) -> list[str]:
+def list_protected_jobs(view: Reader, state: BackupState, volume: str) -> list[str]:
     """Return the jobs of the backups that a rollback may need, and of the backup last restored."""
     return sorted({*list_deployment_jobs(view, volume), state.restored_from} - {""})
 

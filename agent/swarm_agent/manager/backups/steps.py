@@ -88,7 +88,7 @@ def declare_state(tx: Tx, plan: BackupPlan | None) -> None:
     known = tx.get(BackupState, STATE)
     if plan == (known.plan if known is not None else None):
         return
-    if plan is None and offsite.setting(tx) is not None:
+    if plan is None and offsite.get_setting(tx) is not None:
         raise Conflict("the off-site copy needs the state backups", remedy="turn it off first with swarm offsite off")
     if plan is None:
         tx.delete(BackupState, STATE)
@@ -133,7 +133,7 @@ def _find_obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
     try:
         plans.access(tx, places.find_plan(state, job.repository), volume.name)
         if job.offsite:
-            offsite.order(tx, places.as_read_by(state, job), volume.name)
+            offsite.make_order(tx, places.adapt_state_to_job(state, job), volume.name)
     except ValueError as error:
         return str(error)
     return _describe_lost_host(tx, job, tx.now) or set_restores.find_failed_partner(tx, job)
@@ -161,7 +161,7 @@ def _finish_job(
         state = search.record_answer(tx, state, volume, job, listed, answer)
     if job.offsite and job.action is JobAction.LIST:
         return jobs.end_job(
-            replace(state, offsite=record_offsite_list(tx, offsite.copy_of(state), result)), tx.now, error
+            replace(state, offsite=record_offsite_list(tx, offsite.get_copy(state), result)), tx.now, error
         )
     if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity) and not job.repository:
         state = replace(state, identity=result.identity)
@@ -304,16 +304,16 @@ def _find_cause(state: BackupState, now: str) -> BackupCause:
 
 def start_due_backup(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -> None:
     """Start the volume's scheduled or automatic backup. Missed times give one backup. Raises ClusterError."""
-    state = jobs.state_of(tx, volume)
+    state = jobs.require_state(tx, volume)
     if is_due(state, tx.now):
         for name in jobs.start_backup(tx, volume, use, rng, _find_cause(state, tx.now)).volumes:
-            tx.update(_record_attempt(jobs.state_of(tx, cluster_state.find_subject(tx, name)), tx.now))
+            tx.update(_record_attempt(jobs.require_state(tx, cluster_state.find_subject(tx, name)), tx.now))
 
 
 def record_failed_start(tx: Tx, volume: Volume, error: str) -> None:
     """Record that the scheduled backup could not start."""
     outcome = JobOutcome(job="", action=JobAction.BACKUP, ended_at=tx.now, error=error)
-    tx.update(jobs.record_failure(_record_attempt(jobs.state_of(tx, volume), tx.now), outcome))
+    tx.update(jobs.record_failure(_record_attempt(jobs.require_state(tx, volume), tx.now), outcome))
 
 
 def _record_attempt(state: BackupState, now: str) -> BackupState:

@@ -12,7 +12,7 @@ from swarm_agent.store.view import Reader
 from . import jobs, replication
 
 
-def volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snapshot | None:
+def find_volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snapshot | None:
     """Return the newest backup of the current data that is readable without this node and the nodes that are down.
 
     If its `hostname` is set, only that host can restore it. A folder on an unknown disk counts as lost."""
@@ -23,12 +23,12 @@ def volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snapshot |
 
     def survives_loss(snapshot: Snapshot) -> bool:
         if state.plan.repository == CLUSTER:
-            return bool(replication.nodes_with(view, state, snapshot) - {lost_node_id})
+            return bool(replication.find_holders(view, state, snapshot) - {lost_node_id})
         return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
 
-    return jobs.newest(replace(state, snapshots=list(filter(survives_loss, state.snapshots))))
+    return jobs.find_newest_backup(replace(state, snapshots=list(filter(survives_loss, state.snapshots))))
 
 
 def find_state_backup(view: Reader, lost_node_id: str) -> Snapshot | None:
     """Return the newest state backup that survives the node's loss. Files that backup.yml has fetched do not count."""
-    return volume_backup(view, STATE, lost_node_id)
+    return find_volume_backup(view, STATE, lost_node_id)

@@ -23,7 +23,7 @@ from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.pages import check_page
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 from . import levels
 from .route_labels import refusing
@@ -48,7 +48,7 @@ def turn_on(tx: Tx, stack: str, request: MaintenanceRequest) -> MaintenanceStatu
             remedy="check the stack's name with `swarm route ls`",
         )
     stored = tx.get(Maintenance, stack)
-    wanted = replace(stored or Maintenance(id=stack, user=one_line(request.user, _LONGEST_USER)), settings=settings)
+    wanted = replace(stored or Maintenance(id=stack, user=to_one_line(request.user, _LONGEST_USER)), settings=settings)
     if wanted != stored and not request.dry_run:
         wanted = tx.create(wanted) if stored is None else tx.update(wanted)
     return describe_maintenance(tx, wanted)

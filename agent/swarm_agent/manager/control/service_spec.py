@@ -75,7 +75,7 @@ def _labels(spec: ServiceSpec, *, job: bool) -> None:
 @concerning("Placement")
 def _placement(task: TaskSpec) -> None:
     try:
-        constraints.parse(task.placement.constraints if task.placement is not None else ())
+        constraints.parse_constraints(task.placement.constraints if task.placement is not None else ())
     except constraints.ConstraintError as error:
         raise UnknownError(str(error)) from None
 

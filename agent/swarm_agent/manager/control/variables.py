@@ -14,7 +14,7 @@ from swarm_agent.model.levels import V0_7
 from swarm_agent.model.stack.variables import Variable, VariableChanges, VariableRecord, VariableValue
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 from . import levels, variable_history
 
@@ -45,7 +45,7 @@ def change(tx: Tx, stack: str, request: VariableChanges) -> list[VariableRecord]
     _require(limits.VARIABLES_SIZE, len(encode_stored(future)), f"stack {stack}")
     if len(future) > len(present):
         _require(limits.VARIABLES, len(tx.all(Variable)) + len(future) - len(present), "the cluster")
-    user = one_line(request.user, _LONGEST)
+    user = to_one_line(request.user, _LONGEST)
     records = variable_history.plan_records(tx, stack, present, future, user)
     if request.dry_run:
         return records

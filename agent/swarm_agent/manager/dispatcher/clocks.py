@@ -10,7 +10,7 @@ import statistics
 from collections import deque
 from collections.abc import Callable
 
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 LIMIT = 10.0  # seconds; synchronized clocks differ by milliseconds
 RECOVERED = 0.5  # of the limit
@@ -68,4 +68,6 @@ class Clocks:
 def _sentence(ahead: float, other: str) -> str:
     units = (("day", 86400), ("hour", 3600), ("minute", 60))
     unit, length = next((it for it in units if abs(ahead) >= 0.95 * it[1]), ("second", 1))
-    return f"it is about {counted(round(abs(ahead) / length), unit)} {'ahead of' if ahead > 0 else 'behind'} {other}"
+    return (
+        f"it is about {format_count(round(abs(ahead) / length), unit)} {'ahead of' if ahead > 0 else 'behind'} {other}"
+    )

@@ -19,7 +19,7 @@ from swarm_agent.model.report.encryption_stages import MAX_SILENT
 from swarm_agent.model.service.ends import OF_HOSTS
 from swarm_agent.model.session import DataPath, Hello
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 MAX_TEXT = 2000
 """Maximum length of a task's message or error, in characters."""
@@ -90,12 +90,12 @@ def description(report: NodeDescription) -> NodeDescription:
             raise ValueError(f"the amount of a generic resource is out of range: {discrete.value}")
     if (told := report.encryption) is not None:
         silent = list(map(address, told.silent[:MAX_SILENT]))
-        driver, problem = one_line(told.driver, MAX_PATH), one_line(told.problem, MAX_TEXT)
+        driver, problem = to_one_line(told.driver, MAX_PATH), to_one_line(told.problem, MAX_TEXT)
         unanswered = list(map(address, told.unanswered[:MAX_SILENT]))
         told = replace(told, driver=driver, silent=silent, unanswered=unanswered, problem=problem)
         report = replace(report, encryption=told)
     known = (it for it in report.short_disks[:MAX_SHORTAGES] if it.resource in disks.LIMITS)
-    return replace(report, short_disks=[replace(it, path=one_line(it.path, MAX_PATH)) for it in known])
+    return replace(report, short_disks=[replace(it, path=to_one_line(it.path, MAX_PATH)) for it in known])
 
 
 def completed(report: NodeDescription, stored: NodeDescription) -> NodeDescription:

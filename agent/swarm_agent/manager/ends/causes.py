@@ -9,7 +9,7 @@ from swarm_agent.model.service.ends import OF_MEMORY, EndCause, EndFacts
 from swarm_agent.model.specs import STOP_GRACE_PERIOD, read_memory_limit
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 MAX_DETAIL = 300  # characters
 
@@ -39,7 +39,7 @@ def collect_facts(task: Task, cause: EndCause) -> EndFacts:
     return EndFacts(
         cause=cause,
         exit_code=container.exit_code if container is not None and has_code else None,
-        detail=one_line(task.status.err or task.status.message, MAX_DETAIL) if cause is EndCause.ERROR else "",
+        detail=to_one_line(task.status.err or task.status.message, MAX_DETAIL) if cause is EndCause.ERROR else "",
         memory_limit=read_memory_limit(task.spec) if cause in OF_MEMORY or seen.lost_process else 0,
         grace=_read_grace(task) if seen.killed or seen.undrained else 0,
         killed=seen.killed,

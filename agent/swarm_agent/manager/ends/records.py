@@ -11,7 +11,7 @@ from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.service.runs import RUN_OF, stack_in
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 from .causes import collect_facts
 from .retention import add_record, sort_records
@@ -51,7 +51,7 @@ def find_open_run(view: Reader, job: Service) -> int | None:
 
 def name_host(view: Reader, node_id: str) -> str:
     node = view.get(Node, node_id)
-    return one_line(node.description.hostname if node is not None else "", MAX_NAME) or node_id[:12]
+    return to_one_line(node.description.hostname if node is not None else "", MAX_NAME) or node_id[:12]
 
 
 def build_record(view: Reader, task: Task, cause: EndCause) -> EndRecord:

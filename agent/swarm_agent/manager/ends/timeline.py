@@ -6,7 +6,7 @@ from swarm_agent.model.service.ends import CRASHES, HOST_FAILURES, EndCause, End
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import moment_text
+from swarm_client.rules.words import format_stamp
 
 from .records import read_records
 from .sweeper import KEPT_FOR
@@ -34,7 +34,7 @@ def describe_record(record: EndRecord) -> TimelineEntry:
     text = f"{name_subject(record)}{where} {describe_end(record.facts)}"
     if record.count > 1:
         likeness = "similar" if record.varies else "such"
-        text += f" (the last of {record.count} {likeness} ends since {moment_text(record.first_at)})"
+        text += f" (the last of {record.count} {likeness} ends since {format_stamp(record.first_at)})"
     tasks = dict.fromkeys(filter(None, (record.first_task_id, record.task_id)))
     return TimelineEntry(
         time=record.ended_at,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.ends import OF_MEMORY, EndCause, EndFacts
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 from .causes import collect_facts, find_cause
 
@@ -60,7 +60,9 @@ _EVICTIONS = (EndCause.DRAIN, EndCause.REBOOT, EndCause.VOLUME, EndCause.REMOVAL
 def describe_end(facts: EndFacts) -> str:
     """Say what happened to the task or the run."""
     template = _PROBABLY_HOST if facts.cause is EndCause.MEMORY and not facts.memory_limit else TEXTS[facts.cause]
-    text = template.format(code=facts.exit_code, limit=size_text(facts.memory_limit, binary=True), detail=facts.detail)
+    text = template.format(
+        code=facts.exit_code, limit=format_size(facts.memory_limit, binary=True), detail=facts.detail
+    )
     if facts.cause is EndCause.EXIT and facts.exit_code in _SIGNALS:
         text += f" ({_SIGNALS[facts.exit_code]})"
     if facts.lost_process:

@@ -18,7 +18,7 @@ from swarm_agent.images.references import digest_in
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.image.image_copies import LOCAL, REGISTRY, SPARES, ImageRecord, ImageReport, ObservedImage
 from swarm_agent.model.objects import Node
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 MAX_ENGINES = 8  # that a record names; more would only cause writes
 MAX_FAILED = 4  # storage hosts; then the fault is probably the source's, and these keep trying
@@ -87,7 +87,7 @@ class ImagePlanner:
             return record
         if best.image != record.image:
             record = replace(record, engines=[], spares=[], errors={})
-        return replace(record, image=best.image, architecture=one_line(best.architecture, 32), built=best.built)
+        return replace(record, image=best.image, architecture=to_one_line(best.architecture, 32), built=best.built)
 
     def _count(self, record: ImageRecord, seen: Mapping[str, ObservedImage]) -> ImageRecord:
         """Note who has the image. An error keeps its first text, because its numbers change with each attempt."""
@@ -110,7 +110,7 @@ class ImagePlanner:
 
     def _error(self, record: ImageRecord, node_id: str) -> str:
         known, report = record.errors.get(node_id, ""), self._reports.get(node_id)
-        text = known if report is None else one_line(report.errors.get(record.image, "")[:MAX_ERROR], MAX_ERROR)
+        text = known if report is None else to_one_line(report.errors.get(record.image, "")[:MAX_ERROR], MAX_ERROR)
         return text and (known or text)
 
     def _assign(self, record: ImageRecord) -> ImageRecord:

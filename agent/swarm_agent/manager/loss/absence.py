@@ -17,7 +17,7 @@ from swarm_agent.model.host.reboots import Absence
 from swarm_agent.model.objects import Node, Service, Stored, Task
 from swarm_agent.model.volume.volume_labels import local_mounts, mounts_of
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import counted, listed
+from swarm_client.rules.words import format_count, join_names
 
 from . import names
 from .replicas import is_replica
@@ -85,7 +85,7 @@ def _of_service(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
     if mode.is_job:
         yield LossFinding("service", name, WARNING, f"the reboot waits for the end of job {name}")
     elif kept and mode.is_per_node:
-        yield LossFinding("service", name, OK, f"{name} keeps running on {counted(kept, 'other host')}")
+        yield LossFinding("service", name, OK, f"{name} keeps running on {format_count(kept, 'other host')}")
     elif with_data:
         yield _of_data(run, service, with_data, kept)
     elif not kept + moved:
@@ -98,7 +98,7 @@ def _of_service(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
         text = f"{name} runs {kept + moved} of {kept + len(here)} tasks until {run.host} is back"
         yield LossFinding("service", name, WARNING, text)
     else:
-        yield LossFinding("service", name, OK, f"{name}: {counted(moved, 'task moves', 'tasks move')} first")
+        yield LossFinding("service", name, OK, f"{name}: {format_count(moved, 'task moves', 'tasks move')} first")
 
 
 def _of_host_ports(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
@@ -109,7 +109,9 @@ def _of_host_ports(run: LossSimulation, service: Service) -> Iterator[LossFindin
     ports = sorted({f"{port}/{protocol}" for task in moving for protocol, port in host_ports(task)})
     if ports and any(map(is_running, run.replacements.get(service.id, ()))):
         name = service.spec.name
-        text = f"{name} moves to another host with its port {listed(ports)}, which may not answer at {run.host} again"
+        text = (
+            f"{name} moves to another host with its port {join_names(ports)}, which may not answer at {run.host} again"
+        )
         yield LossFinding("service", name, WARNING, text, "give it a constraint")
 
 
@@ -122,8 +124,8 @@ def _of_data(run: LossSimulation, service: Service, tasks: Sequence[Task], kept:
         text = f"{name} runs {kept} of {kept + len(tasks)} tasks until {run.host} is back"
         return LossFinding("volume", name, OK if volumes else WARNING, text)
     folders = {path for task in tasks for path in mobility.host_folders(task)}
-    data = listed([*(f"volume {volume}" for volume in sorted(volumes)), *sorted(folders)])
-    who = f"{counted(len(tasks), 'task')} of {name}" if kept else name
+    data = join_names([*(f"volume {volume}" for volume in sorted(volumes)), *sorted(folders)])
+    who = f"{format_count(len(tasks), 'task')} of {name}" if kept else name
     verb = "pause" if kept and len(tasks) > 1 else "pauses"
     text = f"{who} {verb} until {run.host} is back, because the host has {data}"
     remedy = f"move the volume first with `swarm volume move {tasks[0].claims[0].name}`" if tasks[0].claims else ""

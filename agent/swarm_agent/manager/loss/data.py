@@ -17,7 +17,7 @@ from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED, REPLICATED, mounts_of, says_replicated
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.rules.words import age_text
+from swarm_client.rules.words import format_age
 
 from .recovery_advice import commands, more_managers, recovery_command, surviving_backup
 from .replicas import SPREAD, is_replica
@@ -30,7 +30,7 @@ _OWN_DATA = (
 
 
 def _age(run: LossSimulation, backup: Snapshot) -> str:
-    return f"{age_text((run.now - parse_rfc3339(backup.time)) / SECOND)} old"
+    return f"{format_age((run.now - parse_rfc3339(backup.time)) / SECOND)} old"
 
 
 def _backup_text(run: LossSimulation, backup: Snapshot, *, is_dump: bool = False) -> str:
@@ -78,9 +78,9 @@ def _of_state(run: LossSimulation) -> LossFinding:
 
 
 def _offsite_remedy(run: LossSimulation, volume_id: str) -> str:
-    if offsite.setting(run.before) is None:
+    if offsite.get_setting(run.before) is None:
         return "copy the backups to S3 or SFTP with `swarm offsite set`"
-    health = offsite_health.health(run.before, volume_id, run.now)
+    health = offsite_health.assess_copy(run.before, volume_id, run.now)
     return (
         "the off-site copy lacks this backup: "
         f"{health.reason or health.problem or health.state}; see `swarm offsite status`"
@@ -100,7 +100,7 @@ def of_volume(run: LossSimulation, volume: Volume, users: Sequence[Service]) -> 
         if (state := run.before.get(BackupState, volume.id)) and passwords.is_unreadable(state, backup):
             doubt = "the volume's password does not open that backup"
             text, cost = f"{text}, but {doubt}", f"all data of volume {name}"
-            remedy = passwords.problem(state, name) or "see `swarm offsite status`"
+            remedy = passwords.describe_problem(state, name) or "see `swarm offsite status`"
         elif doubt:
             text, remedy, cost = f"{text}, but {doubt}", _prove_again(name), f"perhaps all data of volume {name}"
         elif not commands(run):

@@ -11,7 +11,10 @@ from .simulation import LossSimulation
 
 def surviving_backup(run: LossSimulation, volume_id: str) -> Snapshot | None:
     """The newest backup of a volume, or of STATE, that the remaining hosts or the off-site copy have."""
-    found = (survivors.volume_backup(run.after, volume_id, ""), offsite_health.newest(run.before, volume_id))
+    found = (
+        survivors.find_volume_backup(run.after, volume_id, ""),
+        offsite_health.find_newest_backup(run.before, volume_id),
+    )
     return max(filter(None, found), key=lambda one: (one.generation, one.order), default=None)
 
 
@@ -24,7 +27,7 @@ def commands(run: LossSimulation) -> list[str]:
     state, backup = run.before.get(BackupState, STATE), surviving_backup(run, STATE)
     if state is None or backup is None:
         return []
-    setting = offsite.setting(run.before)
+    setting = offsite.get_setting(run.before)
     repository = setting.repository if setting is not None and backup.offsite else state.plan.repository
     keys = "" if repository == CLUSTER or repository.startswith("/") else " --keys-file FILE"
     if run.leaves_no_host:

@@ -14,7 +14,7 @@ from swarm_agent.model.objects import Node, Service, Stored
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Tables
-from swarm_client.rules.words import counted, listed
+from swarm_client.rules.words import format_count, join_names
 
 from . import data, names, services
 from .recovery_advice import commands
@@ -54,7 +54,7 @@ def predict(
     summary = _summary(hosts, stack, is_all=only is None and not unchecked)
     if unchecked:
         summary, worst = (
-            f"{summary}; {counted(unchecked, 'host was', 'hosts were')} not checked",
+            f"{summary}; {format_count(unchecked, 'host was', 'hosts were')} not checked",
             min(worst, WARNING, key=SEVERITIES.index),
         )
     return LossReport(worst, summary, hosts, unchecked, only is None and _lacks_offsite_copy(tables, users, now))
@@ -78,7 +78,7 @@ def _loss(run: LossSimulation, users: Mapping[str, list[Service]], addresses: Ad
 def _lacks_offsite_copy(tables: Tables, users: Mapping[str, list[Service]], now: int) -> bool:
     """Whether the cluster has volumes, the off-site copy is off, and no other repository keeps them and the state."""
     view = tables.view()
-    if offsite.setting(view) is not None:
+    if offsite.get_setting(view) is not None:
         return False
     found = list(_findings(simulate(tables, view.all(Node), now, jointly=True), users, {}, ""))
     has_data = any(one.kind == "volume" for one in found)
@@ -118,5 +118,5 @@ def _summary(hosts: Sequence[HostLoss], stack: str, *, is_all: bool) -> str:
         which = "any one host" if is_all else "any checked host" if others else first.hostname
         return f"{f'Stack {stack}' if stack else 'The cluster'} copes with the loss of {which}"
     costs = dict.fromkeys(one.cost for one in first.findings if one.severity == first.severity)
-    more = f"; {counted(len(others), 'other host has', 'other hosts have')} such findings too" if others else ""
-    return f"Losing {first.hostname} would cost {listed(list(costs))}{more}"
+    more = f"; {format_count(len(others), 'other host has', 'other hosts have')} such findings too" if others else ""
+    return f"Losing {first.hostname} would cost {join_names(list(costs))}{more}"

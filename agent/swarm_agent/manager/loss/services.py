@@ -18,7 +18,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.extensions import schedule
 from swarm_agent.model.service.runs import is_run
 from swarm_agent.model.volume.volume_labels import REPLICATED, says_replicated
-from swarm_client.rules.words import counted, listed
+from swarm_client.rules.words import format_count, join_names
 
 from .recovery_advice import more_managers, recovery_command
 from .replicas import SPREAD, can_spare
@@ -82,18 +82,18 @@ def _tasks(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
     left = kept + len(moved)
     finding = partial(LossFinding, "service", name, tasks=left)
     if len(moved) >= lost:
-        others = f"{counted(kept, 'keeps', 'keep')} running" if kept else "the service is down until then"
-        text = f"{name}: {counted(lost, 'task moves', 'tasks move')} to {listed(sorted(set(moved)))}; {others}"
+        others = f"{format_count(kept, 'keeps', 'keep')} running" if kept else "the service is down until then"
+        text = f"{name}: {format_count(lost, 'task moves', 'tasks move')} to {join_names(sorted(set(moved)))}; {others}"
         yield finding(OK, text, "" if kept else "to avoid the gap, run replicas on two hosts")
     elif kept and mode_of(service.spec).is_per_node:
-        yield finding(OK, f"{name} keeps running on {counted(kept, 'other host')}")
+        yield finding(OK, f"{name} keeps running on {format_count(kept, 'other host')}")
     elif can_spare(run, service):
         yield finding(OK, f"{name} keeps {kept} of {kept + lost} slots, which replicate each other")
     else:
         why, remedy = _obstacle(run, service, next((task for task in new if not is_running(task)), None))
         if left:
             text = f"{name} runs {left} of {kept + lost} tasks: {why}"
-            yield finding(WARNING, text, remedy, f"{counted(kept + lost - left, 'task')} of {name}")
+            yield finding(WARNING, text, remedy, f"{format_count(kept + lost - left, 'task')} of {name}")
         else:
             yield finding(BAD, f"{name} stops: {why}", remedy, f"service {name}")
 
@@ -113,7 +113,7 @@ def _obstacle(run: LossSimulation, service: Service, task: Task | None) -> tuple
             remedy = SPREAD
         else:
             remedy = f"if its slots replicate each other, label it {REPLICATED}=true"
-        return f"a task waits for the data of {listed(volumes)}", remedy
+        return f"a task waits for the data of {join_names(volumes)}", remedy
     if not task.node_id:
         return task.status.err, _ROOM
     if task.status.err:

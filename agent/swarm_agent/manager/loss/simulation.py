@@ -26,7 +26,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader, Tables, creations
-from swarm_client.rules.words import listed
+from swarm_client.rules.words import join_names
 
 BATCH = 1000
 
@@ -51,7 +51,7 @@ class LossSimulation:
     @property
     def host(self) -> str:
         """The lost hosts in a sentence."""
-        return listed(sorted(node.description.hostname or node.id for node in self.nodes))
+        return join_names(sorted(node.description.hostname or node.id for node in self.nodes))
 
     @property
     def these(self) -> str:

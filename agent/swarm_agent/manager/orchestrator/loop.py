@@ -34,7 +34,7 @@ from swarm_agent.model.volume.volume_labels import mounts_of
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Change
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .constraint_enforcer import affects_placement, plan_enforcement
 from .jobs import plan_job
@@ -261,7 +261,7 @@ class Orchestrator:
         rejected = [task.id for task in plan_enforcement(self._store.view(), node_id, now)]
         await self._store.update_in_parts(rejected, write)
         if rejected:
-            log.info("node %s no longer meets the constraints of %s", node_id, counted(len(rejected), "task"))
+            log.info("node %s no longer meets the constraints of %s", node_id, format_count(len(rejected), "task"))
         if node_id in self._held_back:
             self._held_back.discard(node_id)
             self._mark_services_of(node_id)

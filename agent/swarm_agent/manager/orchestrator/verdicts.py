@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from swarm_agent.model.routing.trials import IN_A_ROW, NO_ANSWER, ProbeReply, Silence, Tally, TaskProbe, TrialFindings
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 PATIENCE = 5
 """Seconds for which a new task may answer its probe with an error."""
@@ -124,7 +124,7 @@ def judge_traffic(findings: TrialFindings) -> Judgement:
     failures, silence = _judge_failures(findings), findings.new_silence
     if not silence.unanswered or silence.unanswered < MIN_SILENT_SHARE * silence.sent:
         return failures
-    evidence = f"{counted(silence.sent, 'request')}, {silence.unanswered} got no answer"
+    evidence = f"{format_count(silence.sent, 'request')}, {silence.unanswered} got no answer"
     return pick_worst([Judgement(_judge_silence(silence, findings.old_silence), evidence), failures])
 
 
@@ -175,7 +175,7 @@ def _bound_chance(new: Tally, old: Tally) -> float:
 def _describe_traffic(new: Tally, excused: int, old: Tally) -> str:
     if not new.requests:
         return "no visitors"
-    text = f"{counted(new.requests, 'request')}, {new.failed or 'none'} failed"
+    text = f"{format_count(new.requests, 'request')}, {new.failed or 'none'} failed"
     if excused:
         text += f" ({excused} on paths that are not known to have worked)"
     if new.failed and old.requests:

@@ -64,7 +64,7 @@ class ProofLoop(SingleLoop):
     async def _declare(self) -> None:
         """A volume has a state while it has a backup to prove."""
         view = self._store.view()
-        wanted = {it.id: it for it in view.all(BackupState) if jobs.newest(it) is not None}
+        wanted = {it.id: it for it in view.all(BackupState) if jobs.find_newest_backup(it) is not None}
         for state in view.all(ProofState):
             if state.id not in wanted:
                 await self._store.update(partial(Tx.delete, kind=ProofState, id_=state.id))
@@ -108,9 +108,9 @@ class ProofLoop(SingleLoop):
 def _due(view: Reader, now: int) -> list[Volume]:
     """The volumes whose proof should start, the one that has waited longest first."""
     states = view.all(ProofState)
-    uses, found = cluster_state.uses(view) if states else {}, []
+    uses, found = cluster_state.list_coverages(view) if states else {}, []
     for state in states:
-        backups, volume = view.get(BackupState, state.id), cluster_state.subject(view, state.id)
+        backups, volume = view.get(BackupState, state.id), cluster_state.get_subject(view, state.id)
         if backups is not None and volume is not None:
             every = schedule.interval(schedule.plan_of(view, uses.get(volume.name)), backups)
             if every and (due := schedule.due_at(state, every)) <= now:

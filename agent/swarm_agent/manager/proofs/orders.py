@@ -6,7 +6,7 @@ import contextlib
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.backups.cluster_state import subject
+from swarm_agent.manager.backups.cluster_state import get_subject
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.orchestrator.tasks import new_task
@@ -49,7 +49,7 @@ def measure_next_backup(view: Reader, node_id: str) -> int:
 
 
 def _part(view: Reader, run: ProofRun, source: ProofSource) -> Part:
-    backups, volume = view.get(BackupState, source.volume_id), subject(view, source.volume_id)
+    backups, volume = view.get(BackupState, source.volume_id), get_subject(view, source.volume_id)
     if backups is None or volume is None:
         raise ValueError("the volume was removed")
     nodes = filter(None, (view.get(Node, id_) for id_ in source.holders))

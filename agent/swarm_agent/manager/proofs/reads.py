@@ -36,8 +36,12 @@ ReadPlan = list[tuple[Node, ReadOrder]]
 def find_source(view: Reader, volume: Volume, snapshot_id: str) -> ReadSource:
     """Return a backup of the volume's files with its repository: the present one, a former one or the off-site copy."""
     levels.require(view, V0_8, "reading from a backup")
-    state, name = jobs.state_of(view, volume), volume.name
-    known = (*state.snapshots, *findings.readable(view, state, volume), *offsite.snapshots(view, state))
+    state, name = jobs.require_state(view, volume), volume.name
+    known = (
+        *state.snapshots,
+        *findings.list_readable_backups(view, state, volume),
+        *offsite.list_snapshots(view, state),
+    )
     snapshot = next((it for it in known if it.id == snapshot_id), None)
     if snapshot is None:
         raise NotFound(f"volume {name} has no backup {snapshot_id[:8]}", remedy=f"see swarm volume backups {name}")
@@ -47,9 +51,11 @@ def find_source(view: Reader, volume: Volume, snapshot_id: str) -> ReadSource:
             remedy=f"print it with `swarm volume dump {name} {snapshot.id[:8]}`, and pipe that into the database's "
             "own tool, which can also pick one table",
         )
-    state = places.as_read_by(state, Job(repository=snapshot.repository))
+    state = places.adapt_state_to_job(state, Job(repository=snapshot.repository))
     try:
-        access = offsite.order(view, state, name).access if snapshot.offsite else plans.access(view, state.plan, name)
+        access = (
+            offsite.make_order(view, state, name).access if snapshot.offsite else plans.access(view, state.plan, name)
+        )
     except ValueError as error:
         raise Conflict(f"cannot open the backups of volume {name}: {error}") from None
     return ReadSource(name, snapshot, access, in_cluster=state.plan.repository == CLUSTER and not snapshot.offsite)
@@ -57,7 +63,7 @@ def find_source(view: Reader, volume: Volume, snapshot_id: str) -> ReadSource:
 
 def is_of_present_data(view: Reader, volume: Volume, source: ReadSource) -> bool:
     """Return whether the backup is not one of an earlier volume with the same name."""
-    return findings.newest(jobs.state_of(view, volume), volume, [source.snapshot]) is not None
+    return findings.find_newest_backup(jobs.require_state(view, volume), volume, [source.snapshot]) is not None
 
 
 def require_writable(view: Reader, volume: Volume) -> None:
@@ -118,12 +124,12 @@ def _choose_hosts(view: Reader, sources: list[ReadSource], objected: Mapping[str
 
 def _find_obstacle(view: Reader, source: ReadSource, node: Node) -> str:
     """Return why a node cannot open the backup, or ""."""
-    snapshot, state = source.snapshot, jobs.state_of(view, records.find_volume(view, source.name))
+    snapshot, state = source.snapshot, jobs.require_state(view, records.find_volume(view, source.name))
     if node_is_lost(node):
         return "it is down"
     if snapshot.offsite:
         return "" if node.manager_status is not None else "only managers read the off-site copy"
     if source.in_cluster and not snapshot.repository:  # the copies of a former repository are not recorded
-        return "" if node.id in replication.nodes_with(view, state, snapshot) else "it has no copy of the backup"
+        return "" if node.id in replication.find_holders(view, state, snapshot) else "it has no copy of the backup"
     is_elsewhere = places.is_elsewhere(snapshot, node.description.hostname)
     return f"the backup is on the disk of {snapshot.hostname}" if is_elsewhere else ""

@@ -46,8 +46,8 @@ def declare(tx: Tx, backups: BackupState) -> ProofState:
 def start(tx: Tx, volume: Volume, rng: random.Random, wanted: Node | None = None) -> Started:
     """Prove the volume's newest backup. Raises HasJob while other work goes first, and Conflict."""
     levels.require(tx, V0_7, "the proof (restore test) of a backup")
-    backups, use = jobs.state_of(tx, volume), cluster_state.uses(tx).get(volume.name)
-    if (snapshot := jobs.newest(backups)) is None:
+    backups, use = jobs.require_state(tx, volume), cluster_state.list_coverages(tx).get(volume.name)
+    if (snapshot := jobs.find_newest_backup(backups)) is None:
         raise Conflict(f"volume {volume.name} has no backup to prove with a restore test; make a backup first")
     if (running := schedule.run_of(tx, volume.id)) is not None:
         if wanted is not None and wanted.id != running.node_id:
@@ -79,7 +79,7 @@ def start(tx: Tx, volume: Volume, rng: random.Random, wanted: Node | None = None
 
 
 def _started(view: Reader, run: ProofRun, volume: Volume) -> Started:
-    members = [cluster_state.subject(view, source.volume_id) for source in run.sources]
+    members = [cluster_state.get_subject(view, source.volume_id) for source in run.sources]
     snapshot = next(source.snapshot for source in run.sources if source.volume_id == volume.id)
     return Started(job=run.id, volumes=[it.name for it in members if it], hostname=run.hostname, snapshot=snapshot)
 
@@ -103,8 +103,8 @@ def _backups_of(view: Reader, names: tuple[str, ...]) -> list[tuple[BackupState,
     found = []
     for name in names:
         volume = cluster_state.find_subject(view, name)
-        backups = jobs.state_of(view, volume)
-        newest = jobs.newest(backups)
+        backups = jobs.require_state(view, volume)
+        newest = jobs.find_newest_backup(backups)
         if newest is None or (newest.dump and len(names) > 1):
             raise Conflict(f"the service also needs volume {name}, which has no backup of its files yet")
         if newest.is_from_elsewhere:
@@ -167,7 +167,7 @@ def _refusal(
 
 def _can_read(view: Reader, backups: BackupState, snapshot: Snapshot, volume: Volume, node: Node) -> bool:
     if backups.plan.repository == CLUSTER:
-        return node.id in replication.nodes_with(view, backups, snapshot)
+        return node.id in replication.find_holders(view, backups, snapshot)
     if places.is_unplaced(backups):
         return node.id == volume.node_id
     return not places.is_elsewhere(snapshot, node.description.hostname)
@@ -176,7 +176,7 @@ def _can_read(view: Reader, backups: BackupState, snapshot: Snapshot, volume: Vo
 def not_started(tx: Tx, volume: Volume, reason: str) -> None:
     """Record that the scheduled proof could not start."""
     outcome = ProofOutcome(run="", verdict=ProofVerdict.POSTPONED, ended_at=tx.now, reason=reason)
-    tx.update(schedule.with_outcome(declare(tx, jobs.state_of(tx, volume)), outcome))
+    tx.update(schedule.with_outcome(declare(tx, jobs.require_state(tx, volume)), outcome))
 
 
 def cancel(tx: Tx, volume: Volume) -> None:

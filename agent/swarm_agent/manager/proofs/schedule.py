@@ -85,12 +85,12 @@ def run_of(view: Reader, volume_id: str) -> ProofRun | None:
 
 
 def health(view: Reader, volume_id: str, now: int, uses: dict[str, Coverage] | None = None) -> ProofHealth:
-    """`now`: nanoseconds since the epoch. A caller with many volumes passes `cluster_state.uses(view)`."""
+    """`now`: nanoseconds since the epoch. For many volumes, pass `cluster_state.list_coverages(view)`."""
     backups, state = view.get(BackupState, volume_id), view.get(ProofState, volume_id)
-    volume = cluster_state.subject(view, volume_id)
+    volume = cluster_state.get_subject(view, volume_id)
     if backups is None or volume is None or state is None or state.subject != subject_of(backups):
         return ProofHealth()
-    use = (cluster_state.uses(view) if uses is None else uses).get(volume.name)
+    use = (cluster_state.list_coverages(view) if uses is None else uses).get(volume.name)
     every = interval(plan_of(view, use), backups)
     again = f"swarm volume verify {volume.name}"
     word, problem = "ok" if state.proven else "waiting" if every else "off", ""

@@ -24,7 +24,7 @@ def before_start(view: Reader, node: Node, members: Iterable[BackupState]) -> st
     for backups in members:
         if backups.job is not None:
             return f"volume {_name(view, backups)} is busy with a {backups.job.action}"
-        if offsite.copy_of(backups).job is not None:
+        if offsite.get_copy(backups).job is not None:
             return f"volume {_name(view, backups)} is busy with its off-site copy"
     if view.find(ProofState, node_id=node.id):
         return f"{node.description.hostname} is busy with another proof"
@@ -44,7 +44,7 @@ def obstacle(view: Reader, state: ProofState, run: ProofRun) -> str:
             return "the repository or the volume has changed"
         if backups.job is not None and _disturbs(backups, backups.job.action, run.phase):
             return f"a {backups.job.action} of {_name(view, backups)} had priority"
-        if offsite.copy_of(backups).job is not None and run.phase is ProofPhase.CHECKING:
+        if offsite.get_copy(backups).job is not None and run.phase is ProofPhase.CHECKING:
             return f"the off-site copy of {_name(view, backups)} had priority"
     if reason := _work_on(view, node, with_backups=state.postponements < POLITE):
         return reason
@@ -71,5 +71,5 @@ def _work_on(view: Reader, node: Node, *, with_backups: bool) -> str:
 
 
 def _name(view: Reader, backups: BackupState) -> str:
-    volume = cluster_state.subject(view, backups.id)
+    volume = cluster_state.get_subject(view, backups.id)
     return volume.name if volume is not None else backups.id

@@ -19,7 +19,7 @@ from swarm_agent.model.errors import ClusterError
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, creations
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .single_loop import SingleLoop
 
@@ -156,7 +156,7 @@ class CoreLoop(SingleLoop):
         try:
             await self._store.update_in_parts(decisions, write)
         except ClusterError as error:
-            log.warning("%s: cannot store %s; retrying: %s", self.NAME, counted(len(decisions), "decision"), error)
+            log.warning("%s: cannot store %s; retrying: %s", self.NAME, format_count(len(decisions), "decision"), error)
             await asyncio.sleep(RETRY)
             await self._barrier()
             refused = {obj.id: obj for obj in decisions}

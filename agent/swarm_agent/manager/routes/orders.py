@@ -29,7 +29,7 @@ from swarm_agent.pki.sites import SiteCertificate, read_site, thumbprint
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.transfers.threads import in_thread
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 from . import schedule
 from .dns_proofs import DnsProofs
@@ -206,7 +206,7 @@ class Orders:
 
     async def _note_setback(self, name: str, reason: str) -> None:
         """Show the CA's reason now. The attempt ends only minutes later, and may still succeed."""
-        text = one_line(reason, MAX_TEXT)
+        text = to_one_line(reason, MAX_TEXT)
         log.info("the CA could not validate %s yet: %s", name, text)
         if levels.current(self._store.view()) >= V0_7:
             await self._change(name, lambda old: replace(old, order=old.order and replace(old.order, setback=text)))

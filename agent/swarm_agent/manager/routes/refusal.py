@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 MAX_TEXT = 600  # characters
 
@@ -25,7 +25,7 @@ class Refusal(Exception):
     the same step may work a few seconds later."""
 
     def __init__(self, text: str, lost: Lost = Lost.NOTHING, wait: int = 0, *, may_pass: bool = False) -> None:
-        super().__init__(one_line(text, MAX_TEXT))
+        super().__init__(to_one_line(text, MAX_TEXT))
         self.lost = lost
         self.wait = wait
         self.may_pass = may_pass

@@ -19,7 +19,7 @@ from swarm_agent.model.routing.routes import is_router
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 MAX_PROBLEMS = 200  # of one router
 MAX_TEXT = 400  # characters
@@ -30,10 +30,10 @@ def bounded(view: Reader, report: RouterReport) -> RouterReport:
     """What the managers keep of a report."""
     known = ((key[:100], text) for key, text in report.problems.items() if view.get(Service, key.partition(".")[0]))
     return RouterReport(
-        digest=one_line(report.digest, 64),
-        error=one_line(report.error, MAX_TEXT),
-        version=one_line(report.version, 64),
-        problems={id_: one_line(text, MAX_TEXT) for id_, text in itertools.islice(known, MAX_PROBLEMS)},
+        digest=to_one_line(report.digest, 64),
+        error=to_one_line(report.error, MAX_TEXT),
+        version=to_one_line(report.version, 64),
+        problems={id_: to_one_line(text, MAX_TEXT) for id_, text in itertools.islice(known, MAX_PROBLEMS)},
         floating=report.floating if report.floating is not None and is_ipv4(report.floating.address) else None,
     )
 

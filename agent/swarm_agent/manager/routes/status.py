@@ -33,7 +33,7 @@ from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.routing.routes import DeclaredRoute
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import counted
+from swarm_client.rules.words import format_count
 
 from .floating import floating_addresses
 from .schedule import DAY, account_digest, is_held_back
@@ -230,7 +230,7 @@ class RouteFacts:
             (found.warnings if is_valid else found.waits).append(text)
         left = record.not_after - self._now
         if is_valid and source is Provenance.SECRET and left < EXPIRES_SOON and record.renew_at <= self._now:
-            days = counted(left // DAY, "day")
+            days = format_count(left // DAY, "day")
             found.warnings.append(
                 f"the certificate of {host} expires in {days}: name a new certificate in {routes.CERTIFICATE}"
             )

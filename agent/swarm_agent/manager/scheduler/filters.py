@@ -22,8 +22,8 @@ from swarm_agent.model.network.encryption import can_encrypt, is_encrypted, must
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.service import constraints
 from swarm_agent.model.specs import Mount, Placement, Resources
-from swarm_client.rules.constraints import parsed
-from swarm_client.rules.words import counted, size_text
+from swarm_client.rules.constraints import parse_cached_constraints
+from swarm_client.rules.words import format_count, format_size
 
 from . import generic_resources
 from .node_set import NodeInfo, Verdicts, failure_key, host_ports
@@ -71,7 +71,7 @@ class Demand:
         container, log = task.spec.container_spec, task.spec.log_driver
         networks = [attachment.network for attachment in task.networks_attachments]
         expressions = tuple(placement.constraints)
-        self._constraints = parsed(expressions)
+        self._constraints = parse_cached_constraints(expressions)
         self._platforms = tuple(placement.platforms)
         self._volumes = frozenset(map(volume_plugin, container.mounts if container else ())) - {""}
         # The agent implements overlays itself, so the engine needs no plugin for them.
@@ -172,10 +172,10 @@ def _not_available(node: Node) -> Iterator[str]:
 
 def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
     if demand.cpus and demand.cpus > info.cpus:
-        spare = counted(max(info.cpus, 0) / 1e9, "is", "are")
-        yield f"the task reserves {counted(demand.cpus / 1e9, 'CPU')}, but only {spare} free"
+        spare = format_count(max(info.cpus, 0) / 1e9, "is", "are")
+        yield f"the task reserves {format_count(demand.cpus / 1e9, 'CPU')}, but only {spare} free"
     if demand.memory and demand.memory > info.memory:
-        reserved, spare = (size_text(max(size, 0), binary=True) for size in (demand.memory, info.memory))
+        reserved, spare = (format_size(max(size, 0), binary=True) for size in (demand.memory, info.memory))
         yield f"the task reserves {reserved} of memory, but only {spare} are free"
     if demand.generic is None:
         yield "the task requests a generic resource by name; request a number instead"
@@ -184,7 +184,7 @@ def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
     for kind, count in demand.generic.items():
         left = generic_resources.count(free.get(kind, 0))
         if count > left or kind not in free:
-            yield f"the task reserves {count} of resource {kind}, but only {counted(left, 'is', 'are')} free"
+            yield f"the task reserves {count} of resource {kind}, but only {format_count(left, 'is', 'are')} free"
 
 
 def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
@@ -201,4 +201,4 @@ def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
             yield f"host port {port}/{protocol} is already in use by task {users[0]}"
     count, most = info.by_service[demand.service_id], demand.placement.max_replicas
     if most and count >= most:
-        yield f"the service allows {counted(most, 'replica')} per node, and the node already has {count}"
+        yield f"the service allows {format_count(most, 'replica')} per node, and the node already has {count}"

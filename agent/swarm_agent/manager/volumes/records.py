@@ -21,7 +21,7 @@ from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, 
 from swarm_agent.model.volume.volumes import Fallback, HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 LEAVING = (VolumeState.REMOVING, VolumeState.RELEASING)
 
@@ -91,7 +91,7 @@ def data_is_lost(view: Reader, volume: Volume) -> bool:
 def measured(found: Found | None) -> str:
     """A copy's size and last change, for messages."""
     changed = f", changed {found.changed_at[:19].replace('T', ' ')} UTC" if found and found.changed_at else ""
-    return size_text(found.size if found else -1) + changed
+    return format_size(found.size if found else -1) + changed
 
 
 # --- users -----------------------------------------------------------------------------------------------------------

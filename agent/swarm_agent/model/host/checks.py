@@ -13,7 +13,7 @@ from typing import NamedTuple
 from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Fault, Node
-from swarm_client.rules.words import one_line
+from swarm_client.rules.words import to_one_line
 
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
 MEMORY = "memory"
@@ -176,10 +176,12 @@ def bounded(faults: Iterable[Fault]) -> list[Fault]:
     """What the managers keep of a host's faults, in a fixed order."""
     by_check: dict[str, list[Fault]] = {}
     for fault in faults:
-        check = one_line(fault.check, MAX_NAME)
+        check = to_one_line(fault.check, MAX_NAME)
         if check not in by_check and len(by_check) == 2 * len(MEANINGS):
             continue
         if len(kept := by_check.setdefault(check, [])) < MAX_FAULTS:
-            subject, peer = one_line(fault.subject, MAX_NAME), one_line(fault.peer, MAX_NAME)
-            kept.append(Fault(check, subject, peer, one_line(fault.detail, MAX_DETAIL), fault.untested, fault.lasting))
+            subject, peer = to_one_line(fault.subject, MAX_NAME), to_one_line(fault.peer, MAX_NAME)
+            kept.append(
+                Fault(check, subject, peer, to_one_line(fault.detail, MAX_DETAIL), fault.untested, fault.lasting)
+            )
     return sorted((fault for kept in by_check.values() for fault in kept), key=lambda fault: fault.key)

@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Iterable
 
 from swarm_agent.model.base import Object
-from swarm_client.rules.subnets import WIDEST, span
+from swarm_client.rules.subnets import WIDEST, to_span
 
 MEMBER = "member"  # the address at which other hosts reach this one; behind NAT, no link has it
 GATEWAY = "gateway"
@@ -48,10 +48,10 @@ class HostUse(Object, frozen=True):
 
 def overlaps(subnet: str, uses: Iterable[HostUse]) -> list[HostUse]:
     """The uses that share an address with the subnet, the most important one first. Raises ValueError."""
-    first, last = span(subnet)
+    first, last = to_span(subnet)
 
     def is_overlapping(use: HostUse) -> bool:
-        other_first, other_last = span(use.subnet)
+        other_first, other_last = to_span(use.subnet)
         return other_first <= last and first <= other_last
 
     return sorted(filter(is_overlapping, uses), key=_rank)
@@ -90,5 +90,5 @@ def _is_valid(use: HostUse) -> bool:
 
 def _rank(use: HostUse) -> tuple[int, int, int]:
     """By kind, and wide ranges before narrow ones."""
-    first, last = span(use.subnet)
+    first, last = to_span(use.subnet)
     return KINDS.index(use.kind), first - last, first

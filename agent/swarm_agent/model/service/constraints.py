@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarm_agent.model.objects import Node
-from swarm_client.rules.constraints import ENGINE_LABEL, NODE_LABEL, Constraint, parse, parsed
+from swarm_client.rules.constraints import (
+    ENGINE_LABEL,
+    NODE_LABEL,
+    Constraint,
+    parse_cached_constraints,
+    parse_constraints,
+)
 
 
 def matches(constraints: Iterable[Constraint] | None, node: Node) -> bool:
@@ -15,12 +21,12 @@ def matches(constraints: Iterable[Constraint] | None, node: Node) -> bool:
 
 def node_satisfies(expressions: Iterable[str], node: Node) -> bool:
     """Whether the node satisfies these constraints, given as text."""
-    return matches(parsed(tuple(expressions)), node)
+    return matches(parse_cached_constraints(tuple(expressions)), node)
 
 
 def actual(expression: str, node: Node) -> str:
     """The node's value for a constraint's key, formatted for display."""
-    [constraint] = parse([expression])
+    [constraint] = parse_constraints([expression])
     if constraint.key.lower() == "node.ip":
         return node.status.addr or "unknown"
     found = _attribute(constraint.key, node)

@@ -7,7 +7,7 @@ from typing import ClassVar, Literal
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.objects import Stored
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_client.rules.words import moment_text
+from swarm_client.rules.words import format_stamp
 
 Role = Literal["view", "deploy"]
 
@@ -45,7 +45,7 @@ class AccessKey(Stored, frozen=True):
         notice = min(EXPIRY_NOTICE, (end - parse_rfc3339(self.created_at)) // 4)
         if abs(end - now) > notice:
             return ""
-        return f"access key {self.name} {'expires' if now < end else 'expired'} at {moment_text(self.expires_at)}"
+        return f"access key {self.name} {'expires' if now < end else 'expired'} at {format_stamp(self.expires_at)}"
 
 
 class KeyRequest(Object, frozen=True):

@@ -14,7 +14,7 @@ from contextlib import suppress
 from swarm_agent.model.network.addresses import ip_of
 from swarm_agent.model.network.dualstack import dual_stack
 from swarm_agent.model.report.host_use import GATEWAY, MEMBER, RESOLVER, HostUse, overlaps
-from swarm_client.rules.subnets import span
+from swarm_client.rules.subnets import to_span
 
 from .names import bridge_name
 from .state import EngineNetwork
@@ -71,7 +71,7 @@ def _vital(uses: Iterable[HostUse], members: Mapping[str, str]) -> list[HostUse]
     vital = [use for use in uses if use.is_vital]
     for address, name in sorted(members.items()):
         with suppress(ValueError):  # a host name
-            span(address)
+            to_span(address)
             vital.append(HostUse(MEMBER, address, name))
     return vital
 

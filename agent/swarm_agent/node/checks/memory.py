@@ -7,7 +7,7 @@ from pathlib import Path
 from swarm_agent.model.host.checks import MEMORY
 from swarm_agent.model.objects import Fault
 from swarm_agent.worker.memory_kills import MemoryKills, read_numbers
-from swarm_client.rules.words import size_text
+from swarm_client.rules.words import format_size
 
 SHARE, ENOUGH = 0.05, 256 << 20
 """A host is short if both less than this share and fewer than these bytes are available."""
@@ -27,5 +27,5 @@ async def find_shortage(kills: MemoryKills, meminfo: Path = Path("/proc/meminfo"
     least = min(int(total * SHARE), ENOUGH)
     if kibibytes["MemAvailable"] * 1024 >= least:
         return []
-    detail = f"less than {size_text(least, binary=True)} of {size_text(total, binary=True)} is available"
+    detail = f"less than {format_size(least, binary=True)} of {format_size(total, binary=True)} is available"
     return [Fault(check=MEMORY, detail=detail)]

@@ -14,10 +14,10 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.env_import import imported
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.env_import import read_imported_values
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import read_local
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import encoded
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import read_local_file
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import encode_option
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
 
 
@@ -38,15 +38,15 @@ class ActionModule(Declaring):
         found = {} if file is None else self._imported(file, boolean(options.get("raw") or False))
         values = {name: [value, target or [os.path.basename(str(file))]] for name, value in found.items()}
         values.update({str(name): [value, target] for name, value in (given or {}).items()})
-        return {**options, "contents": encoded(values)}
+        return {**options, "contents": encode_option(values)}
 
     def _imported(self, file: str, raw: bool) -> dict[str, str]:
         if not file:
             raise AnsibleActionFail("file is empty; check the variable that should give it")
         path, warnings = self._find_needle("files", file), list[str]()
         try:
-            data = read_local(self._loader.get_real_file(path) if os.path.isfile(path) else path)
-            return imported(data, file, raw, warnings)
+            data = read_local_file(self._loader.get_real_file(path) if os.path.isfile(path) else path)
+            return read_imported_values(data, file, raw, warnings)
         except (ComposeError, OSError) as error:
             raise AnsibleActionFail(str(error)) from None
         finally:

@@ -17,12 +17,15 @@ from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import BUILD_LINES
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import completed, with_stored
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import (
+    add_stored_variables,
+    complete_request,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import load
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import Request, read_local
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import load_project
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import Request, read_local_file
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.stand_ins import is_env_name
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate_project
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import NEEDS_ALL
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.build_platform import set_platform
@@ -30,13 +33,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project
     LocalBuilder,
     LocalEngine,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder_taken import with_taken_images
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder_taken import use_local_images
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.folder_layers import pack_changes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.origin import origin_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.origin import read_origin
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Stored,
-    decoded,
-    encoded,
+    decode_option,
+    encode_option,
 )
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import listed
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
@@ -67,8 +70,8 @@ def _with_builder(options, is_stack_file):
 
 def _loaded(request, env_files, findings, stored):
     if request.stack_file:
-        return load(with_stored(request, stored), findings)
-    return load(completed(request, request.folder, env_files, findings, lambda _stack: stored), findings)
+        return load_project(add_stored_variables(request, stored), findings)
+    return load_project(complete_request(request, request.folder, env_files, findings, lambda _stack: stored), findings)
 
 
 def _may_use_stored(request, env_files):
@@ -94,7 +97,7 @@ def _unlogged(options):
     facts = options.get("desired", {}).get("variables", {})
     if not facts.get("has_stored") and not any(it["value"] and not it["service"] for it in facts.get("uses", ())):
         return options
-    return {**options, "desired": {}, "contents": {**options["contents"], "desired": encoded(options["desired"])}}
+    return {**options, "desired": {}, "contents": {**options["contents"], "desired": encode_option(options["desired"])}}
 
 
 class ActionModule(Declaring):
@@ -148,7 +151,7 @@ class ActionModule(Declaring):
         if compose is not None:  # the files are on the host
             found["origin"] = {"User": found["origin"]["User"]}
         if options.get("builder") == LOCAL and any(not it["folder"] for it in found["desired"]["builds"].values()):
-            found["controller_platform"] = LocalEngine().platform()
+            found["controller_platform"] = LocalEngine().read_platform()
         return {**options, **found}
 
     def _recalled(self, options, read_only, task_vars):
@@ -163,7 +166,7 @@ class ActionModule(Declaring):
         answer = super().execute({**options, "recall": True, "desired": {"variables": True}}, task_vars)
         if "stored_variables" not in answer:
             raise ClientError(answer.get("msg"))
-        return {name: Stored(*parts) for name, parts in decoded(answer["stored_variables"]).items()}
+        return {name: Stored(*parts) for name, parts in decode_option(answer["stored_variables"]).items()}
 
     def images(self, options):
         """Return the images of the stack's services."""
@@ -188,7 +191,7 @@ class ActionModule(Declaring):
                         changes = pack_changes(self._builds[digest].context, base, is_whole)
                         contexts[digest] = self._sent_image(changes, digest, folder)
                     elif options.get("builder") == LOCAL:
-                        contexts[digest] = self._sent_image(builder.upload(digest, present), digest, folder)
+                        contexts[digest] = self._sent_image(builder.pack_upload(digest, present), digest, folder)
                     else:
                         contexts[digest] = self._sent(digest, folder)
                 self._fixup_perms2([folder, *filter(None, contexts.values())])
@@ -251,23 +254,23 @@ class ActionModule(Declaring):
             self._asks_for_variables = self._asks_for_variables or _may_use_stored(request, env_files)
             stored = self._stored(options, task_vars) if self._asks_for_variables else {}
             project = _loaded(request, env_files, findings, stored)
-            found = translate(project, lambda read_only: self._recalled(options, read_only, task_vars))
+            found = translate_project(project, lambda read_only: self._recalled(options, read_only, task_vars))
             for build in found.builds.values():
                 if build.local and options.get("builder") != LOCAL:
-                    raise build.local.error(
+                    raise build.local.make_error(
                         "a build by Ansible cannot reach the controller; set builder: local, or use swarm deploy"
                     )
             if options.get("platform") is not None:
                 found = set_platform(found, str(options["platform"]), options.get("no_build") is True)
             if options.get("no_build") is True:
-                found = with_taken_images(found, request.name, LocalEngine().inspect)
+                found = use_local_images(found, request.name, LocalEngine().inspect_image)
         except (ComposeError, ClientError) as error:
             raise AnsibleActionFail(f"stack {request.name}: {error}") from None
         finally:
             for warning in findings.warnings:
                 self._display.warning(warning)
         self._builds = found.builds
-        origin = origin_of(project, found.builds.values())
+        origin = read_origin(project, found.builds.values())
         if request.stack_file:
             del origin["Files"], origin["Uncommitted"]
         return {"desired": found.desired, "contents": found.contents, "origin": origin}
@@ -280,4 +283,4 @@ class ActionModule(Declaring):
 
     def _bytes(self, path):
         """Read a file on the controller, and decrypt it if it uses Ansible Vault."""
-        return read_local(self._loader.get_real_file(path) if os.path.isfile(path) else path)
+        return read_local_file(self._loader.get_real_file(path) if os.path.isfile(path) else path)

@@ -16,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import cluster
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import manager_warning
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import check_manager_count
 from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import (
     local_path,
@@ -128,7 +128,7 @@ class FilterModule:
             "containers_text": containers_text,
             "findings_text": findings_text,
             "local_path": local_path,
-            "manager_warning": manager_warning,
+            "manager_warning": check_manager_count,
             "membership_plan": membership_plan,
             "named_node": named_node,
             "namesake_warnings": cluster.namesake_warnings,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.quorum_plan import plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.quorum_plan import make_plan
 
 
 class FilterModule:
@@ -16,4 +16,4 @@ class FilterModule:
 
     def filters(self) -> dict[str, Callable[..., Any]]:
         """Return the filters by name."""
-        return {"quorum_plan": plan}
+        return {"quorum_plan": make_plan}

@@ -12,8 +12,8 @@ from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
     LABEL,
+    format_reboot_state,
     has_begun,
-    reboot_text,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
@@ -24,9 +24,9 @@ def reboot_notes(nodes: Sequence[Json]) -> list[str]:
         f"the reboot of {node['hostname']} has not ended; if no command or playbook is still "
         f"rebooting it, finish it with {Action.REBOOT_HOST()}"
         if has_begun(node)
-        else f"{node['hostname']}: reboot {reboot_text(node)}"
+        else f"{node['hostname']}: reboot {format_reboot_state(node)}"
         for node in nodes
-        if reboot_text(node) not in ("no", "-")
+        if format_reboot_state(node) not in ("no", "-")
     ]
 
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.overlaps import report
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.overlaps import report_overlaps
 
 
 def subnet_report(facts: Mapping[str, Mapping[str, Any]], pools: Sequence[str] = (), size: int = 0) -> dict[str, Any]:
     """Take facts by host. Return them with findings about subnets added, and the warnings."""
-    findings, warnings = report(facts, pools or (), int(size or 0))
+    findings, warnings = report_overlaps(facts, pools or (), int(size or 0))
     hosts = {name: {**own, "findings": [*own["findings"], *findings.get(name, [])]} for name, own in facts.items()}
     return {"facts": hosts, "warnings": warnings}
 

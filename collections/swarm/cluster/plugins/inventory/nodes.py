@@ -128,7 +128,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         if not manager.startswith("ssh://"):
             raise ValueError(f"{manager!r} is not ssh://[USER@]HOST[:PORT] or unix:///PATH")
         options = ["-oBatchMode=yes", f"-oConnectTimeout={timeout}", *shlex.split(self.get_option("ssh_args"))]
-        with Tunnel(manager, self.get_option("socket"), options, self.get_option("become")).opened(timeout) as tunnel:
+        with Tunnel(manager, self.get_option("socket"), options, self.get_option("become")).open(timeout) as tunnel:
             return Client(tunnel.path, timeout).call("GET", "/nodes")
 
     def _fill(self, nodes):

@@ -68,7 +68,7 @@ def gather(facts: Json, explicit: str, hint: str, takes_any: bool) -> Json:
     return {
         "address": address,
         "address_finding": finding,
-        "address_candidates": [address] if fixed else address_choice.by_preference(addresses.values(), hint, unwired),
+        "address_candidates": [address] if fixed else address_choice.sort_addresses(addresses.values(), hint, unwired),
         "reached_by": hint,
         "membership": member,
         "filters": firewall_hosts.names(),

@@ -75,7 +75,9 @@ def uses(engine_dns):
     resolvers["the engine's option dns"] = (
         [str(server) for server in engine_dns] if isinstance(engine_dns, list) else []
     )
-    return overlaps.uses(ip_list("address"), ip_list("route", "show", "table", "all")[:MAX_ROUTES], resolvers)
+    return overlaps.list_used_addresses(
+        ip_list("address"), ip_list("route", "show", "table", "all")[:MAX_ROUTES], resolvers
+    )
 
 
 def addresses():

@@ -15,9 +15,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.encryption import of_new_cluster
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.encryption import (
+    choose_initial_setting,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
-    choose_by_paths,
+    choose_reachable_addresses,
     is_address,
 )
 
@@ -54,7 +56,9 @@ def _addresses(facts: Facts, candidates: Mapping[str, list[str]], surveys: Seque
     if not surveys:
         return {name: facts[name]["address"] if len(it) > 1 else it[0] for name, it in candidates.items()}
     arrived = {(source, destination) for survey in surveys for source, destination in survey["arrived"]}
-    return choose_by_paths(candidates, arrived, {name: _fallback(facts[name], candidates[name]) for name in facts})
+    return choose_reachable_addresses(
+        candidates, arrived, {name: _fallback(facts[name], candidates[name]) for name in facts}
+    )
 
 
 def _is_encrypted(facts: Facts, data_paths: Iterable[str], is_new: bool, settings: Json) -> bool:
@@ -63,7 +67,7 @@ def _is_encrypted(facts: Facts, data_paths: Iterable[str], is_new: bool, setting
     if any(port in own["membership"].get("rerouted_ports", ()) for own in facts.values()):
         return True
     chosen = None if settings["encryption"] == "auto" else boolean(settings["encryption"], strict=False)
-    return bool(of_new_cluster(chosen, data_paths) if is_new else chosen)
+    return bool(choose_initial_setting(chosen, data_paths) if is_new else chosen)
 
 
 def path_plan(all_facts: Facts, settings: Json, surveys: Sequence[Json] = ()) -> Json:

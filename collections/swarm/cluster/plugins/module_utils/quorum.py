@@ -20,7 +20,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action, verb
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action, advise_verb
 
 PATH = "/swarm-agent/v1/quorum"
 POLL = 0.5  # seconds
@@ -107,7 +107,9 @@ class Quorum:
                     f"{node['hostname']} is not a manager yet; run {Action.INSTALL()} when it is ready"
                 )
         if self._client.get("/swarm-agent/v1/offsite").get("Paused"):
-            self.warnings.append(f"the off-site copy is paused, as after any restore; run {verb('offsite resume')}")
+            self.warnings.append(
+                f"the off-site copy is paused, as after any restore; run {advise_verb('offsite resume')}"
+            )
         self._client.delete(PATH)
 
     def _promote(self, node_id: str) -> None:

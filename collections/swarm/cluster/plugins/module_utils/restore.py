@@ -42,7 +42,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     set_labels,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.backup_choice import read_id
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE, verb
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import (
+    DISASTERS_PAGE,
+    advise_verb,
+)
 
 OFFSITE = "/swarm-agent/v1/offsite"
 # restic's errors are worded for a running cluster, which has these things in secrets.
@@ -69,7 +72,7 @@ class Restore:
     def checked(self) -> Json:
         """Refuse hosts that are in a cluster, unless an unfinished restore has formed it."""
         node_ids = [node["ID"] for node in self._client.get("/nodes")] if self._progress() else []
-        if names := restore_plan.strangers(self._hosts, node_ids):
+        if names := restore_plan.find_foreign_hosts(self._hosts, node_ids):
             raise ClientError(
                 f"these servers are in a cluster, so nothing was changed: {', '.join(names)}\n"
                 "If an earlier run has finished the restore, there is nothing left to do. Otherwise use empty servers. "
@@ -123,8 +126,8 @@ class Restore:
             self._mark(None)
         if not self._params["trial"]:
             found = {name: restore_signs.addresses_of(name) for name in plan["names"]}
-            lines += restore_plan.name_lines(found, self._hosts)
-            lines += restore_plan.unknown_lines(plan["unknown_volumes"])
+            lines += restore_plan.describe_dns_changes(found, self._hosts)
+            lines += restore_plan.describe_unknown_volumes(plan["unknown_volumes"])
         return {"changed": is_due, "lines": lines}
 
     # --- the repository ----------------------------------------------------------------------------------------------
@@ -145,7 +148,7 @@ class Restore:
     def _signs(self, saved: Json, progress: Progress | None) -> list[str]:
         own = {host["address"] for host in self._hosts}
         answers = restore_signs.signs_of_life(saved["Contents"], own, progress is not None)
-        return answers + restore_plan.later_backups(saved["Newest"], progress)
+        return answers + restore_plan.describe_later_backups(saved["Newest"], progress)
 
     # --- the cluster -------------------------------------------------------------------------------------------------
 
@@ -155,7 +158,7 @@ class Restore:
                 return None
         except Unreachable:
             return None
-        return restore_plan.progress_in(self._client.get("/swarm")["Spec"].get("Labels") or {})
+        return restore_plan.read_progress(self._client.get("/swarm")["Spec"].get("Labels") or {})
 
     def _restore_state(self, plan: Json) -> None:
         with _in_memory(b"") as path:
@@ -178,7 +181,7 @@ class Restore:
     def _lost(self, plan: Json) -> dict[str, str]:
         """The successors of the old nodes that are left, or that volumes name. A worker may have survived."""
         states = {node["ID"]: node_summary(node)["state"] for node in self._client.get("/nodes")}
-        owners = {volume["NodeID"] for volume in volumes.managed_volumes(self._client)}
+        owners = {volume["NodeID"] for volume in volumes.list_managed_volumes(self._client)}
         lost = {node_id for node_id, state in states.items() if state != "ready"} | (owners - states.keys())
         old = {*plan["successors"], *(volume["node_id"] for volume in plan["volumes"])}
         return {it: plan["successors"].get(it, self._hosts[0]["hostname"]) for it in sorted(lost & old)}
@@ -194,7 +197,7 @@ class Restore:
         else:
             self._back_up_state()
         lines = [f"Backups are on again. The new state is in {repository or self._params['repository']}."]
-        ready = [it["Name"] for it in volumes.managed_volumes(self._client) if it["State"] == "ready"]
+        ready = [it["Name"] for it in volumes.list_managed_volumes(self._client) if it["State"] == "ready"]
         return lines + self._begin_backups(
             [it["name"] for it in self._params["plan"]["volumes"] if it["name"] in ready]
         )
@@ -225,5 +228,7 @@ class Restore:
                 if name not in begun:
                     begun += self._client.post(f"{volumes.PATH}/{name}/backups", {})["Volumes"]
             except ApiError as error:
-                lines.append(f"Volume {name} has no new backup yet ({error.reason}); see {verb('volume ls')}.")
-        return [f"A new backup of {', '.join(begun)} has begun; {verb('volume ls')} shows it."] * bool(begun) + lines
+                lines.append(f"Volume {name} has no new backup yet ({error.reason}); see {advise_verb('volume ls')}.")
+        return [f"A new backup of {', '.join(begun)} has begun; {advise_verb('volume ls')} shows it."] * bool(
+            begun
+        ) + lines

@@ -42,7 +42,7 @@ def installed() -> str:
 
 def link_for(address: str, links: list[Json]) -> str:
     """The link whose subnet has the address. `links`: the output of `ip -j address`. Raises ValueError."""
-    wanted = router_vrrp.parse(address)
+    wanted = router_vrrp.parse_address(address)
     broadcasting = [link for link in links if "BROADCAST" in link.get("flags", ())]
     own = [
         (ipaddress.IPv4Interface((entry["local"], entry["prefixlen"])), str(link["ifname"]))
@@ -96,7 +96,7 @@ def present(module: Any, address: str, open_firewall: bool) -> list[str]:
     except ValueError as error:
         module.fail_json(msg=f"The floating address cannot be used: {error}.")
     actions, unit = install_daemon(module, "keepalived", PROGRAM), Unit(module, SERVICE)
-    texts, state = router_vrrp.files(address, link, hostfacts.run([PROGRAM, "--help"])[1]), unit.state()
+    texts, state = router_vrrp.render_files(address, link, hostfacts.run([PROGRAM, "--help"])[1]), unit.state()
     texts[UNIT_FILE] = selinux.fitted(texts[UNIT_FILE])
     stale = [path for path, text in texts.items() if hostfacts.contents(path) != text.strip()]
     if stale and state["exists"] and not module.check_mode:
@@ -104,7 +104,7 @@ def present(module: Any, address: str, open_firewall: bool) -> list[str]:
     if router_vrrp.CONFIG_FILE in stale or not open_firewall:
         actions += router_firewall.close_vrrp(module)
     if open_firewall:  # before the start, or this host would hear no holder and take the address
-        actions += router_firewall.open_vrrp(module, link, router_vrrp.group_of(address))
+        actions += router_firewall.open_vrrp(module, link, router_vrrp.derive_multicast_group(address))
     actions += [f"wrote {path}" for path in stale]
     if stale or not (state["active"] and state["enabled"]):
         actions.append(f"started {SERVICE}")

@@ -15,26 +15,26 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hidden_diff
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hide_diff_values
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
     find_folder_base,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.project_folders import (
     DATA,
     MERGED,
-    shown,
+    format_folder,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL, Desired, Options
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import socket_of_host
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import open_host_socket
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.images import (
     BUILD_ENVIRONMENT,
     BuildFailed,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import (
-    layers_present,
-    upload,
+    count_present_layers,
+    upload_image,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.plan.selection import narrowed
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.plan.selection import select_services
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.progress import Status
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.reading import recall_folders
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.run import Deployment
@@ -44,11 +44,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     shown_stored,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.repositories import limited_to
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.repositories import limit_origin
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     VariablesChanged,
-    decoded,
-    encoded,
+    decode_option,
+    encode_option,
     read_variables,
 )
 
@@ -66,7 +66,7 @@ def action_of(change: changes.Change) -> tuple[str, Json, Json]:
     match change:
         case changes.BuildImage():
             image = f"{'sent' if change.is_taken else 'built'} image {', '.join(change.tags)}"
-            return f"sent folder {shown(change.folder)}" if change.folder else image, {}, {}
+            return f"sent folder {format_folder(change.folder)}" if change.folder else image, {}, {}
         case changes.CreateNetwork(name):
             return f"created network {name}", {}, {f"network {name}": {"driver": "overlay", **change.settings}}
         case changes.CreateBlob(kind, name, wanted):
@@ -101,10 +101,10 @@ class Recall(Declaration):
         if path := (self.params["desired"] or {}).get("folder"):
             return {"folder_base": find_folder_base(self.client, self.params["name"], path)}
         if (layers := (self.params["desired"] or {}).get("layers")) is not None:
-            return {"layers_present": layers_present(self.client, self.params["name"], layers)}
+            return {"layers_present": count_present_layers(self.client, self.params["name"], layers)}
         if (self.params["desired"] or {}).get("variables"):
             stored = read_variables(self.client, self.params["name"]) if self.ask("/swarm") else {}
-            return {"stored_variables": encoded({name: [it.value, it.files] for name, it in stored.items()})}
+            return {"stored_variables": encode_option({name: [it.value, it.files] for name, it in stored.items()})}
         read_only = (self.params["desired"] or {}).get("read_only", [])
         return {"deployed_folders": recall_folders(self.client, self.params["name"], read_only, self.check)}
 
@@ -118,11 +118,11 @@ class Stack(Declaration):
         self._is_absent = params["state"] == "absent"
         stack_file = self._is_absent or params["mode"] == "stack"
         contents = dict(params["contents"] or {})
-        desired = decoded(contents.pop("desired")) if "desired" in contents else params["desired"]
+        desired = decode_option(contents.pop("desired")) if "desired" in contents else params["desired"]
         files = {} if self._is_absent else {**desired, "contents": contents}
         self._desired = Desired(params["name"], stack_file=stack_file, **files)
         try:
-            self._desired = narrowed(self._desired, params["services"] or (), params["no_deps"], params["prune"])
+            self._desired = select_services(self._desired, params["services"] or (), params["no_deps"], params["prune"])
         except ClientError as error:
             module.fail_json(msg=str(error))
         self._options = Options(
@@ -143,7 +143,7 @@ class Stack(Declaration):
             keep_task=params["keep_task"],
             keep_project=params["keep_project"],
             logins=params,
-            origin=limited_to(params["origin"] or {}, self._desired.named),
+            origin=limit_origin(params["origin"] or {}, self._desired.named),
         )
         self._deployment = Deployment(self.client, self._desired, self._options)
 
@@ -152,7 +152,7 @@ class Stack(Declaration):
         with contextlib.ExitStack() as stack:
             if self._options.builder not in ("", LOCAL) and not self._is_absent:
                 with contextlib.suppress(*((ClientError,) if self.check else ())):  # earlier tasks may add the host
-                    host = socket_of_host(self.client, self.params["socket"], self._options.builder)
+                    host = open_host_socket(self.client, self.params["socket"], self._options.builder)
                     self._options = replace(self._options, builder_socket=stack.enter_context(host))
                     self._deployment = Deployment(self.client, self._desired, self._options)
             self._run()
@@ -163,7 +163,7 @@ class Stack(Declaration):
             if self.check:
                 outcome.done += self._deployment.preview().changes
             elif self._is_absent:
-                self._deployment.remove(self)
+                self._deployment.remove_stack(self)
             else:
                 self._deployment.run(self)
         except VariablesChanged as error:
@@ -173,7 +173,7 @@ class Stack(Declaration):
             for change in outcome.done:
                 action, before, after = action_of(change)
                 if not isinstance(change, changes.DeclareService):  # the plan has hidden those
-                    before, after = hidden_diff(before, after, self._desired)
+                    before, after = hide_diff_values(before, after, self._desired)
                 self.note(action, before, after)
 
     def result(self) -> Json:
@@ -181,7 +181,8 @@ class Stack(Declaration):
         outcome, desired = self._deployment.outcome, self._desired
         statuses = outcome.statuses.items() if self.params["wait"] else ()
         services = [
-            {"name": desired.full(short), "running": it.running, "desired": it.desired} for short, it in statuses
+            {"name": desired.to_full_name(short), "running": it.running, "desired": it.desired}
+            for short, it in statuses
         ]
         if desired.stack_file:
             return {"services": services}
@@ -199,7 +200,7 @@ class Stack(Declaration):
             "kept_folders": outcome.plan.kept_folders,
             "folders": [
                 {
-                    "path": shown(it["path"]),
+                    "path": format_folder(it["path"]),
                     "kind": DATA if it["volume"] else it["kind"],
                     "volume": it["volume"],
                     "merged": it["kind"] == MERGED,
@@ -208,21 +209,21 @@ class Stack(Declaration):
             ],
         }
 
-    def waiting(self, holder: str) -> None:
+    def show_lock_holder(self, holder: str) -> None:
         """A module can tell only at its end."""
         self.warnings.append(f"waited, because {holder}")
 
-    def planned(self, plan: changes.Plan) -> None:
+    def show_plan(self, plan: changes.Plan) -> None:
         """End the module if the controller must first send the files of some images."""
         missing = [change.digest for change in plan.changes if isinstance(change, changes.BuildImage)]
         if not set(missing) <= set(self.params["contexts"] or ()):
             self.module.exit_json(changed=False, missing_contexts=missing)
 
-    def build(self, digest: str, arguments: list[str]) -> str:
+    def build_image(self, digest: str, arguments: list[str]) -> str:
         """Run the host's docker CLI, or pass on what the controller has built."""
         if self._options.builder == LOCAL or self.params["contexts"][digest].endswith(".upload"):
             with open(self.params["contexts"][digest], "rb") as file:
-                upload(self.params["socket"], self._desired.name, digest, file)
+                upload_image(self.params["socket"], self._desired.name, digest, file)
             return ""
         socket = self._options.builder_socket or self.params["socket"]
         docker = [self.module.get_bin_path("docker", required=True), f"--host=unix://{socket}"]
@@ -235,10 +236,12 @@ class Stack(Declaration):
         if code:
             recipe = self._desired.builds[digest]
             subject = (
-                f"the upload of {shown(recipe['folder'])}" if recipe["folder"] else f"the build of {recipe['tags'][0]}"
+                f"the upload of {format_folder(recipe['folder'])}"
+                if recipe["folder"]
+                else f"the build of {recipe['tags'][0]}"
             )
             raise BuildFailed("\n".join([f"{subject} failed:", *output.splitlines()[-BUILD_LINES:]]), output)
         return str(output)
 
-    def progress(self, statuses: dict[str, Status]) -> None:
+    def show_progress(self, statuses: dict[str, Status]) -> None:
         """A module shows no progress."""

@@ -100,7 +100,9 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import losses_on
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
+    describe_drain_losses,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
     COSTS,
     Absence,
@@ -112,7 +114,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.r
 
 def check(client: Client, absence: Absence, params: dict[str, Any]) -> dict[str, Any]:
     answer = absence.check(params["accept"])
-    writes = losses_on(client, absence.find()["id"])
+    writes = describe_drain_losses(client, absence.read_node()["id"])
     if writes and not params["drop_writes"]:
         advice = f"To reboot and lose these files, {Action.DROP_WRITES()}."
         raise ClientError("\n".join([*writes, advice]))
@@ -129,7 +131,7 @@ def run(client: Client, params: dict[str, Any], check_mode: bool) -> dict[str, A
     state = params["state"]
     if state in ("checked", "away"):
         result = check(client, absence, params)
-        node = absence.find()
+        node = absence.read_node()
         if state == "away" and not check_mode:
             absence.begin(params["boot"])
             answer = absence.wait_until_empty(params["accept"], notice_for(node, params))
@@ -137,7 +139,7 @@ def run(client: Client, params: dict[str, Any], check_mode: bool) -> dict[str, A
         return dict(result, changed=state == "away" and not has_begun(node))
     if state == "back" and not check_mode:
         absence.wait_until_present()
-    node = absence.find()
+    node = absence.read_node()
     if has_begun(node) and not check_mode:
         absence.end()
     if state == "back" and not check_mode:

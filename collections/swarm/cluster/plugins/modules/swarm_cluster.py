@@ -499,7 +499,7 @@ class Cluster(LocalNode):
 
     def _create(self):
         spec = plan(SETTINGS, self.params, {}).wanted
-        encrypts = encryption.of_new_cluster(self.params["encryption"], self.params["host_addresses"])
+        encrypts = encryption.choose_initial_setting(self.params["encryption"], self.params["host_addresses"])
         if encrypts is not None:  # in the first request, so that no packet leaves in clear text
             setting = label_settings.SETTINGS["encryption"]
             spec["Labels"] = {setting.label: setting.text(encrypts), **(spec.get("Labels") or {})}
@@ -535,12 +535,12 @@ class Cluster(LocalNode):
             return
         report = self.client.find(encryption.PATH)
         if report is None:
-            if chosen is None and encryption.public(self.params["host_addresses"]):
+            if chosen is None and encryption.select_public(self.params["host_addresses"]):
                 self.warnings.append(f"containers' traffic crosses the internet in clear text: {TOO_OLD}")
             return
         if chosen is not None:
             report["Setting"] = "on" if chosen else "off"  # check mode has not stored it
-        self.warnings += filter(None, [encryption.exposure(report, self.params["host_addresses"])])
+        self.warnings += filter(None, [encryption.describe_exposure(report, self.params["host_addresses"])])
         if chosen is None or self.check or report["Settled"]:
             self.warnings += report["Problems"]
             return

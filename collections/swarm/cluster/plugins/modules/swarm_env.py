@@ -129,14 +129,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
     HIDDEN,
     HIDDEN_NEW,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import this_user
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import identify_user
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import variable_history
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Changes,
     Stored,
     Variables,
     apply_changes,
-    decoded,
+    decode_option,
     plan_changes,
     read_variables,
 )
@@ -165,7 +165,7 @@ class Env(Declaration):
             return {}
         if not params["contents"] or params["names"] is not None:
             raise ClientError("state: present needs variables or file, and no names")
-        return {name: Stored(*parts) for name, parts in decoded(params["contents"]).items()}
+        return {name: Stored(*parts) for name, parts in decode_option(params["contents"]).items()}
 
     def _plan_restore(self, present: Variables) -> Changes:
         records = variable_history.read_history(self.client, self.params["stack"], with_values=True)
@@ -201,7 +201,7 @@ class Env(Declaration):
             self.wait_timeout = LEVEL_SECONDS
             self.wait_for_level()
         if has_cluster:
-            apply_changes(self.client, params["stack"], changes, this_user(), self.check)
+            apply_changes(self.client, params["stack"], changes, identify_user(), self.check)
         for name in changes.written:
             if name in changes.added:
                 self.note(f"added variable {name}", {}, {name: HIDDEN})

@@ -106,7 +106,7 @@ def read_wishes(asked: dict[str, Any]) -> Wishes:
             raise ValueError(f"hosts: {address!r} is not the IPv4 address of a host")
     floating = asked["router_address"] if asked["router"] else ""
     public = list(router_firewall.PORTS) if asked["router"] else []
-    group = router_vrrp.group_of(floating) if floating else ""
+    group = router_vrrp.derive_multicast_group(floating) if floating else ""
     return Wishes([], ports_by_protocol(ports_with(asked["ports"])), public, group)
 
 

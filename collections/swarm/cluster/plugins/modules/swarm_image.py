@@ -96,7 +96,9 @@ class Image(Declaration):
             self.note(f"copied {name} to {host}", {host: "absent"}, {host: "present"})
         if not missing or self.check:
             return
-        outcome = dict(image_copies.push(self.client, pinned, self.params["source"] or "", missing, self.wait_timeout))
+        outcome = dict(
+            image_copies.push_image(self.client, pinned, self.params["source"] or "", missing, self.wait_timeout)
+        )
         failed = [f"{host}: {end}" for host, end in sorted(outcome.items()) if end != "done"]
         if failed:
             raise ClientError(f"cannot copy {name} to {len(failed)} hosts: {'; '.join(failed)}")

@@ -161,7 +161,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     node_summary,
     service_summary,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import routers_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import read_routers
 
 OUTSIDE = {
     "local_state": "absent",
@@ -202,7 +202,7 @@ def gather(client, services):
         "cluster_id": (info.get("Cluster") or {}).get("ID", ""),
         "node_ids": [node["id"] for node in nodes],
         "nodes": sorted(nodes, key=lambda node: (node["hostname"], node["id"])),
-        "routers": routers_of(client, listed),
+        "routers": read_routers(client, listed),
     }
     if services:
         found = [service_summary(service) for service in client.get("/services", status=True)] if manager else []

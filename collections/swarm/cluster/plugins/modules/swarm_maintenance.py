@@ -84,7 +84,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import Decla
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import this_user
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import identify_user
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import maintenance
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import NAMESPACE
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.pages import decode_page
@@ -116,7 +116,7 @@ class StackMaintenance(Declaration):
         settings = maintenance.build_settings(self.params["allow"] or [], self.params["retry_after"], self._read_page())
         if is_deployed or not self.check:  # in check mode, an earlier task may not have created the stack
             self.wait_for_level()
-            after = maintenance.start_maintenance(self.client, stack, settings, this_user(), self.check)
+            after = maintenance.start_maintenance(self.client, stack, settings, identify_user(), self.check)
             settings = after["Settings"]
             self.warnings += after["Warnings"]
         if not before["Enabled"]:

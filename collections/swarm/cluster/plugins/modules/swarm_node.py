@@ -204,11 +204,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
     ROUTER_LABEL,
-    router_problem,
-    routers_of,
+    describe_router_problem,
+    read_routers,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import verb
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import advise_verb
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
 
 OPTIONS = (
@@ -310,19 +310,19 @@ class NodeState(LocalNode):
         """Return the names of the volumes whose tasks start because of the desired availability."""
         wanted = self.params["availability"]
         node = self.find() if wanted in ("active", "drain") else None
-        return availability.restarting_volumes(self.client, node, wanted) if node else []
+        return availability.list_restarting_volumes(self.client, node, wanted) if node else []
 
     def _managers(self):
         return [node for node in self.client.get("/nodes") if node["Spec"].get("Role") == "manager"]
 
     def _abandoned(self, node):
         """Return the names of the volumes that the node owns. Raises ClientError if it owns some without consent."""
-        names = ", ".join(volume["Name"] for volume in volumes.owned_by(self.client, node["ID"]))
+        names = ", ".join(volume["Name"] for volume in volumes.list_owned_volumes(self.client, node["ID"]))
         host = node_summary(node)["hostname"] or self.name
         if names and not self.params["abandon_volumes"]:
             raise ClientError(
                 f"node {host} owns the volumes {names}, so it stays in the cluster. Move them with "
-                f"{verb('volume move')}, or restore them elsewhere with {verb('volume recover')}. "
+                f"{advise_verb('volume move')}, or restore them elsewhere with {advise_verb('volume recover')}. "
                 f"To remove the node with their "
                 f"data, set abandon_volumes: true."
             )
@@ -385,8 +385,8 @@ class NodeState(LocalNode):
     def _wait_for_router(self):
         def ask():
             node = self.find()
-            found = [router for router in routers_of(self.client, [node]) if router["id"] == node["ID"]]
-            problem = router_problem(found[0]) if found else "the managers do not list it"
+            found = [router for router in read_routers(self.client, [node]) if router["id"] == node["ID"]]
+            problem = describe_router_problem(found[0]) if found else "the managers do not list it"
             return not problem, problem
 
         if self.params["router"]:

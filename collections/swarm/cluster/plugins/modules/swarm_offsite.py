@@ -104,7 +104,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import offsite
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import verb
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import advise_verb
 
 
 def declare(module: AnsibleModule, client: Client, result: dict[str, object]) -> offsite.Status:
@@ -124,7 +124,7 @@ def declare(module: AnsibleModule, client: Client, result: dict[str, object]) ->
     if not is_wanted:
         result["changed"] = bool(status.repository)
         if status.repository and not check:
-            offsite.turn_off(client)
+            offsite.disable_copy(client)
         return offsite.Status()
     password = params["password"] or ""
     change = offsite.set_repository(client, params["repository"], params["keys"], password, dry_run=check)
@@ -170,7 +170,9 @@ def main() -> None:
         if copy.state in ("uncovered", "waiting"):
             module.warn(f"The off-site copy does not cover {copy.volume}: {copy.reason or 'it has no backup yet'}")
     if status.paused:
-        module.warn(f"The off-site copy is paused. If the former cluster is permanently gone: {verb('offsite resume')}")
+        module.warn(
+            f"The off-site copy is paused. If the former cluster is permanently gone: {advise_verb('offsite resume')}"
+        )
     if status.append_only and result["changed"]:
         module.warn(offsite.APPEND_ONLY)
     copies = [copy.json for copy in status.copies]

@@ -98,7 +98,7 @@ problems:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.readiness import look
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.readiness import check_health
 
 
 def main():
@@ -119,7 +119,7 @@ def main():
     client = Client(module.params["socket"], module.params["timeout"])
     timeout = 0 if module.check_mode else module.params["wait_timeout"]
     try:
-        count, _none = until(lambda: look(client, module.params), timeout)
+        count, _none = until(lambda: check_health(client, module.params), timeout)
     except TimedOut as error:
         count, found = error.last
         if not module.check_mode:

@@ -102,7 +102,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import com
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import too_old_error
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import make_too_old_error
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
@@ -144,7 +144,7 @@ def identify(client: Client) -> dict[str, str]:
     except ApiError as error:
         if error.status != 404:
             raise
-        raise too_old_error() from None
+        raise make_too_old_error() from None
     info = client.get("/info")
     node_id = info["Swarm"].get("NodeID") or ""
     return {"boot": reboot.this_boot(), "needed": needed, "node_id": node_id, "hostname": info["Name"]}

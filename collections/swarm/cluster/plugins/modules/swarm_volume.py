@@ -214,7 +214,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse_answer
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import (
@@ -256,7 +256,7 @@ class ManagedVolume(Declaration):
 
     def find(self) -> Json | None:
         """The volume with exactly this name. In check mode, the cluster may not exist yet."""
-        listed = volumes.managed_volumes(self.client) if self.ask("/swarm") else []
+        listed = volumes.list_managed_volumes(self.client) if self.ask("/swarm") else []
         return next((volume for volume in listed if volume["Name"] == self.name), None)
 
     def present(self) -> None:
@@ -271,7 +271,7 @@ class ManagedVolume(Declaration):
             self.note(f"adopted volume {self.name} on {node['hostname']}", {"node": None}, {"node": node["hostname"]})
             if self.check:
                 return
-            volume_changes.adopt(self.client, self.name, node["id"])
+            volume_changes.adopt_volume(self.client, self.name, node["id"])
         else:
             self._move(self._existing(), node)
         if self.params["wait"] and not self.check:
@@ -386,7 +386,7 @@ class ManagedVolume(Declaration):
     def _can_check(self, *names: str) -> bool:
         """Return false in check mode if an earlier task has yet to create one of these volumes."""
         self.guard_cluster(self.params["cluster_id"])
-        known = {it["Name"] for it in volumes.managed_volumes(self.client)} if self.ask("/swarm") else set()
+        known = {it["Name"] for it in volumes.list_managed_volumes(self.client)} if self.ask("/swarm") else set()
         missing = [name for name in names if name not in known]
         if missing and not self.check:
             raise ClientError(f"the cluster manages no volume {missing[0]}")
@@ -406,7 +406,7 @@ class ManagedVolume(Declaration):
         volume = self.find()
         recovery = {"recovery": self.recovery} if self.params["state"] == "recovered" else {}
         proof = {"proof": self.proof} if self.params["state"] == "verified" else {}
-        return {"volume": volumes.summary(self.client, volume) if volume else {}, **recovery, **proof}
+        return {"volume": volumes.summarize_volume(self.client, volume) if volume else {}, **recovery, **proof}
 
     def _node(self) -> Json | None:
         name = self.params["node"]
@@ -428,7 +428,7 @@ class ManagedVolume(Declaration):
         def ask() -> tuple[bool, str]:
             volume = self._existing()
             is_stuck = volume.get("Problem") and not volume.get("Move")
-            return bool(volume["State"] not in PASSING or is_stuck), volumes.volume_status(volume)
+            return bool(volume["State"] not in PASSING or is_stuck), volumes.describe_volume_state(volume)
 
         self.wait_until(ask, f"volume {self.name} is not ready")
         return self._existing()
@@ -442,7 +442,7 @@ class ManagedVolume(Declaration):
             return
         if volume["State"] not in ("ready", *PASSING):
             hint = f" To use the data on {node['hostname']}, set adopt: true." * (volume["State"] == "ambiguous")
-            raise ClientError(f"{volumes.volume_status(volume).rstrip('.')}. It cannot move.{hint}")
+            raise ClientError(f"{volumes.describe_volume_state(volume).rstrip('.')}. It cannot move.{hint}")
         source, target = volume["Hostname"], node["hostname"]
         self.note(f"moved volume {self.name} from {source} to {target}", {"node": source}, {"node": target})
         self.warnings += filter(None, [volume.get("MoveWarning")])
@@ -451,14 +451,14 @@ class ManagedVolume(Declaration):
 
     def _check_place(self, volume: Json, node: Json | None) -> None:
         if volume["State"] != "ready":
-            raise ClientError(volumes.volume_status(volume))
+            raise ClientError(volumes.describe_volume_state(volume))
         if node and volume["NodeID"] != node["id"]:
             reason = (volume.get("LastMove") or {}).get("Error") or "another move took it there"
             raise ClientError(f"volume {self.name} is on {volume['Hostname']}, not on {node['hostname']}: {reason}")
         self.warnings += [f"volume {self.name}: {volume['Problem']}"] if volume.get("Problem") else []
 
     def _await_tasks(self, volume: Json) -> None:
-        group = volume_changes.await_group(self.client, parse(volume_changes.Volume, volume), self.wait_timeout)
+        group = volume_changes.await_group(self.client, parse_answer(volume_changes.Volume, volume), self.wait_timeout)
         done = f"volume {self.name} is on {volume['Hostname']}"
         self.warnings += volume_changes.require_tasks(self.client, [it.name for it in group], done, self.wait_timeout)
 

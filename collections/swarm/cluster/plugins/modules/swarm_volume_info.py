@@ -99,13 +99,13 @@ def gather(reader: Declaration) -> list[Json]:
     nodes = reader.ask("/nodes")
     if nodes is None:  # check mode, before there is a cluster
         return []
-    found = [it for it in volumes.managed_volumes(reader.client) if not names or it["Name"] in names]
+    found = [it for it in volumes.list_managed_volumes(reader.client) if not names or it["Name"] in names]
     if node:
         owner = find_node(nodes, node)
         found = [it for it in found if node in (it["NodeID"], it["Hostname"])]  # a removed node keeps its volumes
         if owner is None and not found:
             raise ClientError(f"no node has the hostname or id {node}")
-    return [volumes.summary(reader.client, volume) for volume in sorted(found, key=lambda it: it["Name"])]
+    return [volumes.summarize_volume(reader.client, volume) for volume in sorted(found, key=lambda it: it["Name"])]
 
 
 def main() -> None:

@@ -10,7 +10,9 @@ import base64
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import headers_for
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
+    collect_login_headers,
+)
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import WORDS
 
 
@@ -23,7 +25,7 @@ class Declaring(ActionBase):
         options = self.options(task_vars)
         if boolean(options.get("with_registry_auth"), strict=False):
             warnings = []
-            options["controller_logins"] = headers_for(filter(None, self.images(options)), warnings)
+            options["controller_logins"] = collect_login_headers(filter(None, self.images(options)), warnings)
             for warning in warnings:
                 self._display.warning(f"on the controller, {warning}")
         return self.execute(options, task_vars)

@@ -85,7 +85,7 @@ def address_problems(hosts, hostvars):
     has_routers = bool(wanted) and any(routers)
     for host, found in wanted.items():
         try:
-            router_vrrp.parse(found)
+            router_vrrp.parse_address(found)
         except ValueError as error:
             yield host, f"swarm_router_address: {error}"
         if not has_routers:

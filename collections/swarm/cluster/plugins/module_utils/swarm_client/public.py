@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from .api.errors import ApiError, ClientError
-from .compose.finding import Recall, completed, working_folder
+from .compose.finding import Recall, complete_request, find_working_folder
 from .compose.nodes import Findings
 from .compose.request import Request
 from .deploy.changes import Plan
@@ -19,8 +19,8 @@ from .deploy.desired import Options
 from .deploy.progress import Status
 from .deploy.run import Deployment, Outcome
 from .project.building import Building
-from .project.plan_text import origin_lines, plan_lines
-from .project.preparing import check_project_name, load_with_stored, translate_project
+from .project.plan_text import format_origin, format_plan
+from .project.preparing import check_project_name, load_project_with_variables, prepare_project
 from .rules.remedies import advise_commands
 from .transport import manager
 from .transport.target import find_target
@@ -45,7 +45,7 @@ def connect(host: str | None = None, *, cluster: str | None = None) -> Iterator[
     _check_texts(host=host, cluster=cluster)
     if host and cluster:
         raise ClientError("give either host or cluster, not both")
-    with manager.connect(find_target(host, None, cluster), on_failover=partial(log.warning, "%s")) as reached:
+    with manager.connect_manager(find_target(host, None, cluster), on_failover=partial(log.warning, "%s")) as reached:
         for text in reached.skipped:
             log.warning("%s", text)
         with contextlib.closing(Cluster(reached)) as connected:
@@ -84,23 +84,25 @@ class Cluster:
         _check_texts(folder=_convert_path(folder), name=name)
         _check_options(timeout, prune=prune, dry_run=dry_run, allow_database_change=allow_database_change)
         _check_options(timeout, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
-        start = os.path.normpath(os.path.join(working_folder(), folder))
+        start = os.path.normpath(os.path.join(find_working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
         frontend = _Log(self._manager)
         try:
             with advise_commands(), contextlib.closing(frontend.building) as building:
                 request = _make_request(start, files, name, variables or {})
-                project = load_with_stored(lambda: client, partial(_find_files, request, start, findings), findings)
-                desired, origin = translate_project(client, project, building)
+                project = load_project_with_variables(
+                    lambda: client, partial(_find_files, request, start, findings), findings
+                )
+                desired, origin = prepare_project(client, project, building)
                 _refuse_unused(variables or {}, project.request)
-                frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *origin_lines(origin)]))
+                frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *format_origin(origin)]))
                 options = Options(prune=prune, timeout=timeout, origin=origin, logins={"with_registry_auth": True})
                 options = replace(options, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
                 options = replace(options, allow_database_change=allow_database_change)
                 deployment = Deployment(client, desired, building.start(desired, options))
                 outcome = deployment.outcome
                 if dry_run:
-                    frontend.planned(deployment.preview())
+                    frontend.show_plan(deployment.preview())
                 else:
                     deployment.run(frontend, frontend.line)
         except ValueError as error:  # of the files
@@ -159,7 +161,7 @@ def _make_request(start: str, files: Sequence[Path] | None, name: str | None, va
 
 def _find_files(request: Request, start: str, findings: Findings, recall: Recall | None) -> Request:
     """Complete the request. The upward search and an inherited COMPOSE_FILE must not lead to another project."""
-    found = completed(request, start, (), findings, recall)
+    found = complete_request(request, start, (), findings, recall)
     if not request.sources and os.path.commonpath([start, found.folder]) != start:
         raise ClientError(
             f"the compose file {found.sources[0]} is outside of {start}",
@@ -197,18 +199,18 @@ class _Log:
     def relay(self, piece: bytes) -> None:
         self.line(piece.decode(errors="replace"))
 
-    def waiting(self, holder: str) -> None:
+    def show_lock_holder(self, holder: str) -> None:
         log.info("Waiting: %s", holder)
 
-    def planned(self, plan: Plan) -> None:
+    def show_plan(self, plan: Plan) -> None:
         if not self._has_plan:  # the plan after the builds repeats it
-            self.line("\n".join(plan_lines(plan)))
+            self.line("\n".join(format_plan(plan)))
         self._has_plan = True
 
-    def build(self, digest: str, arguments: list[str]) -> str:
-        return self.building.build(digest, arguments)
+    def build_image(self, digest: str, arguments: list[str]) -> str:
+        return self.building.build_image(digest, arguments)
 
-    def progress(self, statuses: dict[str, Status]) -> None:
+    def show_progress(self, statuses: dict[str, Status]) -> None:
         for name, status in statuses.items():
             if status != self._statuses.get(name):
                 log.info("%s: %s, %s", name, status.state, status.text)

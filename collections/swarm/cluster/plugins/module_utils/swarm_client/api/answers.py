@@ -13,7 +13,7 @@ Answer = TypeVar("Answer")
 _hints_of = functools.cache(typing.get_type_hints)
 
 
-def parse(kind: type[Answer], data: Json) -> Answer:
+def parse_answer(kind: type[Answer], data: Json) -> Answer:
     """Build a dataclass from a JSON object.
 
     Each field comes from the key of its name, such as `node_id` from NodeID. A field without a key keeps its default,
@@ -31,4 +31,4 @@ def _convert_value(hint: Any, value: Any) -> Any:
         hint = typing.get_args(hint)[0]
     if typing.get_origin(hint) is tuple:
         return tuple(_convert_value(typing.get_args(hint)[0], item) for item in value)
-    return parse(hint, value) if isinstance(hint, type) and dataclasses.is_dataclass(hint) else value
+    return parse_answer(hint, value) if isinstance(hint, type) and dataclasses.is_dataclass(hint) else value

@@ -20,7 +20,7 @@ def has_lost_access(error: ClientError) -> bool:
     return isinstance(error, OtherStack) or error.status == 401
 
 
-def key_of(client: Client) -> dict[str, Any]:
+def read_access_key(client: Client) -> dict[str, Any]:
     """Return the access key's Name, Role, Stacks and Allow, or {} for an administrator. Raises ClientError."""
     return dict(client.find(PATH) or {})  # an older agent has no keys
 
@@ -38,12 +38,12 @@ def list_warnings(client: Client) -> list[str]:
 
 def require_administrator(client: Client, what: str, remedy: str = "") -> None:
     """Raise ClientError if the client uses an access key."""
-    if key := key_of(client):
+    if key := read_access_key(client):
         cause = f"{what} is for administrators only; the access key {key['Name']} has the role {key['Role']}"
         raise ClientError(cause, remedy=remedy)
 
 
 def require_stack(client: Client, stack: str) -> None:
     """Raise ClientError if the access key has no permission for the stack, which would otherwise seem not to exist."""
-    if (key := key_of(client)) and stack not in key["Stacks"]:
+    if (key := read_access_key(client)) and stack not in key["Stacks"]:
         raise OtherStack(f"the access key {key['Name']} is for stack {', '.join(key['Stacks'])}, not for {stack}")

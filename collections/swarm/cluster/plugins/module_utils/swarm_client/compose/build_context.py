@@ -34,48 +34,48 @@ class Rule:
     regex: re.Pattern[str]
 
 
-def rules_of(text: str) -> list[Rule]:
+def parse_ignore_rules(text: str) -> list[Rule]:
     """Parse a `.dockerignore`. Raises re.error."""
     rules = []
     for line in text.splitlines():
         if line.startswith("#") or not line.strip().lstrip("!"):
             continue
         pattern = posixpath.normpath(line.strip().removeprefix("!").strip()).lstrip("/")
-        regex = "".join(_translated(token) for token in _TOKEN.findall(pattern))
+        regex = "".join(_translate_token(token) for token in _TOKEN.findall(pattern))
         rules.append(Rule(pattern, not line.strip().startswith("!"), re.compile(f"{regex}(/.*)?", re.DOTALL)))
     return rules
 
 
-def _translated(token: str) -> str:
+def _translate_token(token: str) -> str:
     if token in _WILDCARDS:
         return _WILDCARDS[token]
     return token if token[0] == "[" and len(token) > 1 else re.escape(token[-1])
 
 
 def is_excluded(path: str, rules: Sequence[Rule]) -> bool:
-    """The last rule that matches decides."""
+    """Return whether the rules exclude a path. The last rule that matches decides."""
     return next((rule.excludes for rule in reversed(rules) if rule.regex.fullmatch(path)), False)
 
 
-def _may_return(folder: str, rules: Sequence[Rule]) -> bool:
-    """Whether an exception can match something in an excluded folder."""
+def _may_have_exception(folder: str, rules: Sequence[Rule]) -> bool:
+    """Return whether an exception can match something in an excluded folder."""
     starts = (re.split(r"[*?\[\\]", rule.pattern)[0] for rule in rules if not rule.excludes)
     return any(start.startswith(f"{folder}/") or f"{folder}/".startswith(start) for start in starts)
 
 
-def walk(folder: str, rules: Sequence[Rule], prefix: str = "") -> Iterator[str]:
-    """The files, links and folders that the rules leave, relative to the folder. Raises OSError."""
+def walk_folder(folder: str, rules: Sequence[Rule], prefix: str = "") -> Iterator[str]:
+    """Yield the files, links and folders that the rules do not exclude, relative to the folder. Raises OSError."""
     for entry in sorted(os.scandir(os.path.join(folder, prefix)), key=lambda entry: entry.name):
         path, is_folder = prefix + entry.name, entry.is_dir(follow_symlinks=False)
         excluded = is_excluded(path, rules) and path != ".dockerignore"
         if not excluded and (is_folder or entry.is_symlink() or entry.is_file()):
             yield path
-        if is_folder and (not excluded or _may_return(path, rules)):
-            yield from walk(folder, rules, f"{path}/")
+        if is_folder and (not excluded or _may_have_exception(path, rules)):
+            yield from walk_folder(folder, rules, f"{path}/")
 
 
-def without_umask(mode: int) -> int:
-    """Checkouts differ in the group's right to write, by their users' umask. That is no change of the project."""
+def normalize_mode(mode: int) -> int:
+    """Clear the group's write permission unless everybody may write. It depends on the umask of each checkout."""
     return mode if mode & stat.S_IWOTH else mode & ~stat.S_IWGRP
 
 
@@ -109,7 +109,7 @@ def hash_files(files: Iterable[tuple[str, int, str]], more: bytes, mask: int) ->
     """Hash these names, modes and contents. A link's mode does not count, because macOS applies the umask to it."""
     total = hashlib.sha256(more)
     for path, mode, content in files:
-        portable = stat.S_IFLNK | 0o777 if stat.S_ISLNK(mode) else without_umask(mode & ~mask)
+        portable = stat.S_IFLNK | 0o777 if stat.S_ISLNK(mode) else normalize_mode(mode & ~mask)
         total.update(os.fsencode(f"\0{path}\0{portable}\0{content}"))
     return total.hexdigest()
 
@@ -141,10 +141,10 @@ class Context:
 
     @cached_property
     def paths(self) -> list[str]:
-        """The files, links and folders to send, relative to the folder."""
-        return [path for path in walk(self.folder, self.rules) if path != self.dockerfile]
+        """Return the files, links and folders to send, relative to the folder."""
+        return [path for path in walk_folder(self.folder, self.rules) if path != self.dockerfile]
 
-    def digest(self) -> str:
+    def compute_digest(self) -> str:
         """Hash everything that a build can see. Of a repository, its branches and tags count."""
         counted = (path for path in self.paths if not _OF_ONE_CLONE.search(path))
         return hash_files(map(self._read_file, counted), self.recipe, self.mask)

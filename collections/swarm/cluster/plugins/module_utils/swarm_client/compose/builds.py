@@ -11,12 +11,12 @@ import re
 from dataclasses import dataclass, field, replace
 
 from ..resources.service_values import image_name
-from .build_context import OWN_DOCKERFILE, Context, find_mask, rules_of
+from .build_context import OWN_DOCKERFILE, Context, find_mask, parse_ignore_rules
 from .content import Content
 from .nodes import Node
 from .objects import Objects
 from .placeholders import describe_placeholders
-from .project import Project, with_context
+from .project import Project, add_default_context
 from .shapes import is_url
 from .variables import substitute_variables
 from .yaml_text import decode_text
@@ -43,7 +43,7 @@ class Build:
 
 def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
     """Translate a service's `build`. `digests` caches the digest of each context. Raises ComposeError."""
-    build = with_context(service, objects.project.request.folder)["build"]
+    build = add_default_context(service, objects.project.request.folder)["build"]
     environment: dict[str, str] = {}
     arguments = [*_list_arguments(build, objects), *_translate_secrets(build, objects, environment)]
     arguments += [f"--platform={service.get('platform')}"] if service["platform"] else []
@@ -59,11 +59,11 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
             context = replace(_read_context(build), mask=find_mask(start))
             unfetched = list(describe_placeholders(context.folder, context.paths, start))
             key = repr(context)
-            content = digests[key] = digests.get(key) or context.digest()
+            content = digests[key] = digests.get(key) or context.compute_digest()
         except OSError as error:
-            raise build.error("; ".join([f"cannot read {error.filename}: {error.strerror}", *unfetched])) from None
+            raise build.make_error("; ".join([f"cannot read {error.filename}: {error.strerror}", *unfetched])) from None
         except re.error as error:
-            raise build.error(f".dockerignore has an invalid pattern: {error}") from None
+            raise build.make_error(f".dockerignore has an invalid pattern: {error}") from None
         arguments += [f"--file={context.dockerfile}", "-"]
         _warn_about_secrets(service["build"], context, objects)
     digest = hashlib.sha256(json.dumps([content, arguments]).encode()).hexdigest()[:16]
@@ -100,7 +100,7 @@ def include_base_digests(builds: dict[str, Build], services: Node) -> dict[str, 
     try:
         order = list(graphlib.TopologicalSorter(bases).static_order())
     except graphlib.CycleError as error:
-        raise services.error(f"the images are built from each other: {' -> '.join(error.args[1])}") from None
+        raise services.make_error(f"the images are built from each other: {' -> '.join(error.args[1])}") from None
     found: dict[str, Build] = {}
     for name in order:
         digests = [builds[name].digest, *(found[base].digest for base in bases[name])]
@@ -109,27 +109,27 @@ def include_base_digests(builds: dict[str, Build], services: Node) -> dict[str, 
     return found
 
 
-def image_of(name: str, service: Node, project: Project) -> str:
+def choose_image_name(name: str, service: Node, project: Project) -> str:
     """Return the name of a service's image. Raises ComposeError."""
     if service["image"]:
         return str(service.get("image"))
     if service["build"].value is not None:
         return f"{project.name}-{name}".lower()
     hint = "; a stack file builds no images, but mode: compose does" if project.request.stack_file else " or a build"
-    raise service.error(f"the service needs an image{hint}")
+    raise service.make_error(f"the service needs an image{hint}")
 
 
 def _read_context(build: Node) -> Context:
     folder = build.get("context")
     if build["dockerfile_inline"] and build["dockerfile"]:
-        raise build["dockerfile"].error("a build cannot have both dockerfile and dockerfile_inline; remove one")
+        raise build["dockerfile"].make_error("a build cannot have both dockerfile and dockerfile_inline; remove one")
     path = os.path.normpath(os.path.join(folder, build.get("dockerfile") or "Dockerfile"))
     if not build["dockerfile"] and not os.path.exists(path) and os.path.exists(os.path.join(folder, "dockerfile")):
         path = os.path.join(folder, "dockerfile")
     recipe = build.get("dockerfile_inline", "").encode() or _read_file(path)
     is_inside = path.startswith(os.path.join(folder, "")) and not build["dockerfile_inline"]
     ignore = next(filter(os.path.isfile, (f"{path}.dockerignore", os.path.join(folder, ".dockerignore"))), None)
-    rules = rules_of(decode_text(_read_file(ignore), ignore)) if ignore else []
+    rules = parse_ignore_rules(decode_text(_read_file(ignore), ignore)) if ignore else []
     name = os.path.relpath(path, folder) if is_inside else OWN_DOCKERFILE
     return Context(folder, name, recipe, rules, "" if build["dockerfile_inline"] else path)
 
@@ -155,9 +155,9 @@ def _list_arguments(build: Node, objects: Objects) -> list[str]:
     for name, node in build["additional_contexts"].items():
         source, services = node.value or "", objects.project.document["services"]
         if source.startswith("service:") and services.has(other := source.removeprefix("service:")):
-            source = f"docker-image://{image_of(other, services[other], objects.project)}"
+            source = f"docker-image://{choose_image_name(other, services[other], objects.project)}"
         if not is_url(source):
-            raise node.error(
+            raise node.make_error(
                 "an additional context must be an image, a URL or an active service; move local files into the build "
                 "context"
             )
@@ -171,7 +171,9 @@ def _translate_secrets(build: Node, objects: Objects, environment: dict[str, str
         entry = objects.find_declaration("secrets", item.get("source", ""), item)
         name = entry.get("environment")
         if not entry["file"] and name not in objects.project.request.variables:
-            raise item.error(f"{name} is not set" if name else "a build secret needs a file or an environment variable")
+            raise item.make_error(
+                f"{name} is not set" if name else "a build secret needs a file or an environment variable"
+            )
         if not entry["file"]:
             value = objects.project.request.variables[name]
             if name in objects.project.request.stored:  # under its own name, it could steer the docker CLI

@@ -1,4 +1,4 @@
-"""Lists, hashes and packs the files that travel in an image."""
+"""Lists, hashes and packs the files that are sent in an image."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pathlib import PurePosixPath
 from typing import IO
 from urllib.parse import quote
 
-from .build_context import Rule, hash_files, open_archive, read_content, rules_of, walk, without_umask
+from .build_context import Rule, hash_files, normalize_mode, open_archive, parse_ignore_rules, read_content, walk_folder
 
 MOST_FILES, MOST_BYTES = 200_000, 4 * 2**30
 """Limits for one folder. Each task gets a copy."""
@@ -61,12 +61,14 @@ class Content:
     mask: int = 0  # from build_context.find_mask
 
     @classmethod
-    def of(cls, source: str, mount_points: Sequence[str], left_out: Sequence[str], mask: int) -> Content:
-        """A file, or a folder without git's own files and these relative paths. Raises TooLarge, CannotTravel."""
+    def from_source(cls, source: str, mount_points: Sequence[str], left_out: Sequence[str], mask: int) -> Content:
+        """Read a file, or a folder without git's own files and these relative paths. Raises TooLarge, CannotTravel."""
         source, exact = os.path.realpath(source), (*mount_points, *left_out)
-        rules = [*rules_of("**/.git"), *(Rule(path, True, re.compile(re.escape(path))) for path in exact)]
+        rules = [*parse_ignore_rules("**/.git"), *(Rule(path, True, re.compile(re.escape(path))) for path in exact)]
         folder, file = (source, "") if os.path.isdir(source) else os.path.split(source)
-        return cls(folder, _read_statuses(folder, [file] if file else walk(folder, rules)), sorted(mount_points), mask)
+        return cls(
+            folder, _read_statuses(folder, [file] if file else walk_folder(folder, rules)), sorted(mount_points), mask
+        )
 
     @cached_property
     def paths(self) -> list[str]:
@@ -74,20 +76,20 @@ class Content:
 
     @cached_property
     def _files(self) -> list[tuple[str, int, str]]:
-        """The path, the mode and the content of each file."""
+        """Return the path, the mode and the content of each file."""
         modes = ((path, status.st_mode) for path, status in self.statuses.items())
         return [(path, mode, read_content(os.path.join(self.folder, path), mode)) for path, mode in modes]
 
     @cached_property
     def listing(self) -> dict[str, str]:
-        """The files in the form of the agent's model/volume/merged_folders.py."""
+        """Return the files in the form of the agent's model/volume/merged_folders.py."""
         entries = {path: self.format_entry(mode, content) for path, mode, content in self._files[1:]}
         entries |= dict.fromkeys(sorted(_add_parents(self.mount_points) - self.statuses.keys()), MOUNT_POINT)
         return {quote(os.fsencode(path)): entry for path, entry in entries.items()}
 
     @cached_property
     def sizes(self) -> dict[str, int]:
-        """The bytes of each file, by its path in the listing."""
+        """Return the bytes of each file, by its path in the listing."""
         return {quote(os.fsencode(path)): it.st_size for path, it in self.statuses.items() if stat.S_ISREG(it.st_mode)}
 
     @property
@@ -104,8 +106,10 @@ class Content:
             return f"777:l{hashlib.sha256(os.fsencode(content)).hexdigest()[:32]}"
         return f"{self.choose_mode(mode):o}:{'d' if stat.S_ISDIR(mode) else 'f'}{content[:32]}"
 
-    def digest(self, path: str) -> str:
-        """Two folders of a project never share an image, because a task's writes to one must not show in the other."""
+    def compute_digest(self, path: str) -> str:
+        """Hash the files and the folder's path.
+
+        Folders never share an image: writes to one must not show in another."""
         return hash_files(self._files, ascii((path, self.mount_points)).encode(), self.mask)[:16]
 
     def pack(self, target: IO[bytes]) -> None:
@@ -122,14 +126,14 @@ class MergedFiles(Content):
     """The files that are brought into a volume."""
 
     @classmethod
-    def among(cls, source: str, paths: Sequence[str], mount_points: Sequence[str], mask: int) -> MergedFiles:
-        """These paths of a folder. Raises TooLarge, CannotTravel."""
+    def from_paths(cls, source: str, paths: Sequence[str], mount_points: Sequence[str], mask: int) -> MergedFiles:
+        """Read these paths of a folder. Raises TooLarge, CannotTravel."""
         folder = os.path.realpath(source)
         return cls(folder, _read_statuses(folder, paths), sorted(_add_parents(mount_points) - {".", *paths}), mask)
 
     def choose_mode(self, mode: int) -> int:
-        return without_umask(mode & ~self.mask) & 0o777
+        return normalize_mode(mode & ~self.mask) & 0o777
 
-    def digest(self, path: str) -> str:
-        """It is the same for every checkout of these files."""
+    def compute_digest(self, path: str) -> str:
+        """Return a hash that is the same for every checkout of these files."""
         return hashlib.sha256(json.dumps([path, self.listing], sort_keys=True).encode()).hexdigest()[:16]

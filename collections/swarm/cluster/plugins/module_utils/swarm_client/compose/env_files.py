@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from .nodes import ComposeError, Findings, Node
 from .request import DOT_ENV, SHELL, Request
-from .variables import env_file, find_references, parse_entries, parse_raw_env_file
+from .variables import find_references, parse_entries, parse_env_file, parse_raw_env_file
 
 
 @dataclass(frozen=True)
@@ -80,7 +80,7 @@ class EnvFiles:
         origins = self.origins[name] = EnvOrigins()
         for entry in service["env_file"]:
             if not entry["path"]:
-                raise entry.error("the entry needs a path")
+                raise entry.make_error("the entry needs a path")
             file, members = self._request.shorten_path(entry.get("path")), self._members.get(self._name_file(entry), [])
             data = self._read_content(entry, members)
             if not members and not (data or b"").strip():
@@ -92,7 +92,7 @@ class EnvFiles:
             if self._request.stack_file or entry["format"]:
                 own, references = parse_raw_env_file(data or b"", file, variables), {}
             else:
-                own = env_file(data or b"", file, ChainMap(dict(variables), found), self._findings)
+                own = parse_env_file(data or b"", file, ChainMap(dict(variables), found), self._findings)
                 references = _find_references(data or b"", file)
             taken = self._take_stored_values(name, entry, own, members)
             found.update(own | taken)
@@ -106,7 +106,7 @@ class EnvFiles:
     def _read_content(self, entry: Node, members: list[str]) -> bytes | None:
         is_missing = self._request.lacks_file(entry.get("path"))
         try:
-            return self._request.content(entry["path"])
+            return self._request.read_content(entry["path"])
         except ComposeError as error:
             if not entry.get("required", True) or (is_missing and members):
                 return None

@@ -10,7 +10,7 @@ from .variables import parse_entries, parse_raw_env_file, substitute_variables
 from .yaml_text import decode_text
 
 
-def imported(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict[str, str]:
+def read_imported_values(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict[str, str]:
     """Return the values that Compose would read, but without this machine's environment. Raises ComposeError."""
     found = _parse_raw_file(data, file) if raw else _parse_compose_dialect(data, file, warnings)
     settings = [name for name in found if name.startswith("COMPOSE_")]

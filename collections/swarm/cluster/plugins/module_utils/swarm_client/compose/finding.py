@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from ..resources.stack_variables import Variables
 from .nodes import ComposeError, Findings, Node
-from .project import outline
+from .project import read_outline
 from .request import CLUSTER, DOT_ENV, SHELL, Layers, Request
 
 NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -20,7 +20,7 @@ Recall = Callable[[str], Variables]
 """Returns the variables that the cluster keeps for a stack."""
 
 
-def completed(
+def complete_request(
     request: Request, start: str, env_files: Sequence[str], findings: Findings, recall: Recall | None = None
 ) -> Request:
     """Fill in what a request leaves empty. The search for files goes upward from `start`. Raises ComposeError.
@@ -44,12 +44,12 @@ def completed(
     request = _apply_compose_settings(
         request.apply_layers(_read_layers(request, shell, paths, folders, {}, Findings()), {})
     )
-    name = outline(request)[0] if recall else ""
+    name = read_outline(request)[0] if recall else ""
     stored = recall(name) if recall and name else {}
     return request.apply_layers(_read_layers(request, shell, paths, folders, stored, findings), stored)
 
 
-def with_stored(request: Request, stored: Variables) -> Request:
+def add_stored_variables(request: Request, stored: Variables) -> Request:
     """Return the request with the stored variables. This is for a stack file, which has no `.env`."""
     return request.apply_layers(_read_layers(request, request.variables, [], [], stored, Findings()), stored)
 
@@ -91,7 +91,7 @@ def _apply_compose_settings(request: Request) -> Request:
     )
 
 
-def working_folder() -> str:
+def find_working_folder() -> str:
     """Return the working folder as the shell names it. Compose keeps its symbolic links, for names and for `..`."""
     logical = os.environ.get("PWD", "")
     with contextlib.suppress(OSError):

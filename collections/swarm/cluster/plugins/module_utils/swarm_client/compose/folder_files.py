@@ -1,4 +1,4 @@
-"""Finds the files of a folder that travel into its volume: those that git does not ignore.
+"""Finds the files of a folder that are sent to its volume: those that git does not ignore.
 
 Git is asked because it alone knows all rules, and that a tracked file is never ignored. Outside a repository nothing is
 ignored. The functions raise OSError.
@@ -26,12 +26,14 @@ class GitFailed(ValueError):
 
 
 def is_file_name(path: str) -> bool:
-    """Whether a missing path was meant to be a file."""
+    """Return whether a missing path was meant to be a file."""
     return bool(_FILE_NAME.fullmatch(path))
 
 
-def files_in(folder: str, skipped: Collection[str] = ()) -> Iterator[str]:
-    """The files and links below a folder, except those that only keep it in git. An unreadable folder counts as one."""
+def list_files(folder: str, skipped: Collection[str] = ()) -> Iterator[str]:
+    """Yield the files and links below a folder, except those that only keep it in git.
+
+    An unreadable folder counts as one."""
     try:
         entries = list(os.scandir(folder))
     except FileNotFoundError:
@@ -40,7 +42,7 @@ def files_in(folder: str, skipped: Collection[str] = ()) -> Iterator[str]:
         yield folder
         return
     for entry in (it for it in entries if it.name not in _NEVER_SENT and it.path not in skipped):
-        yield from files_in(entry.path, skipped) if entry.is_dir(follow_symlinks=False) else [entry.path]
+        yield from list_files(entry.path, skipped) if entry.is_dir(follow_symlinks=False) else [entry.path]
 
 
 @dataclass
@@ -52,14 +54,14 @@ class Selection:
     has_files: bool = False  # among the paths; the others are folders
 
 
-def select(folder: str, project: str, left_out: Collection[str], sent: Collection[str], most: int) -> Selection:
-    """`left_out` never travel, and `sent` always do. It stops after `most` paths. Raises GitFailed."""
+def select_files(folder: str, project: str, left_out: Collection[str], sent: Collection[str], most: int) -> Selection:
+    """Select the paths to send: never `left_out`, and always `sent`. Stop after `most` paths. Raises GitFailed."""
     folder, found = os.path.realpath(folder), Selection()
     if not os.path.isdir(folder):
         return found
     known = None if "." in sent or not _has_rules(folder, project) else _Known(folder)
     if known is not None and not known.paths and not sent:  # such a folder may be unreadable
-        return Selection(behind=["./"] if any(files_in(folder)) else [])
+        return Selection(behind=["./"] if any(list_files(folder)) else [])
     waiting = [("", known)]
     while waiting and len(found.paths) <= most:
         prefix, known = waiting.pop()
@@ -72,11 +74,15 @@ def select(folder: str, project: str, left_out: Collection[str], sent: Collectio
             ):
                 continue
             rules = None if path in sent else known
-            if rules is not None and not rules.has(entry.path) and not any(it.startswith(f"{path}/") for it in sent):
-                if not is_folder or any(files_in(entry.path)):
+            if (
+                rules is not None
+                and not rules.has_path(entry.path)
+                and not any(it.startswith(f"{path}/") for it in sent)
+            ):
+                if not is_folder or any(list_files(entry.path)):
                     found.behind.append(f"{path}/" if is_folder else path)
                     continue
-                if rules.ignores(entry.path):  # git lists no empty folder
+                if rules.ignores_path(entry.path):  # git lists no empty folder
                     continue
             found.paths.append(path)
             found.has_files |= not is_folder
@@ -93,32 +99,38 @@ class _Known:
     def __init__(self, folder: str) -> None:
         self._folder, self._prefix = folder, os.path.join(folder, "")
         self.paths: set[str] = set()
-        for name in _git(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"):
+        for name in _run_git(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"):
             path = posixpath.normpath(unicodedata.normalize("NFC", name))  # as git does on macOS
             while path not in ("", ".") and path not in self.paths:
                 self.paths.add(path)
                 path = posixpath.dirname(path)
 
-    def has(self, path: str) -> bool:
-        """Whether git has this absolute path."""
+    def has_path(self, path: str) -> bool:
+        """Return whether git has this absolute path."""
         return unicodedata.normalize("NFC", path.removeprefix(self._prefix)) in self.paths
 
-    def ignores(self, path: str) -> bool:
-        """Whether a rule names this absolute path."""
-        return bool(_git(self._folder, "check-ignore", "--no-index", "--", f"./{os.path.relpath(path, self._folder)}"))
+    def ignores_path(self, path: str) -> bool:
+        """Return whether a rule names this absolute path."""
+        return bool(
+            _run_git(self._folder, "check-ignore", "--no-index", "--", f"./{os.path.relpath(path, self._folder)}")
+        )
 
 
-def first_not_checked_out(folder: str) -> str:
-    """The absolute path of a tracked file that a sparse checkout leaves out; "" if there is none."""
+def find_sparse_omission(folder: str) -> str:
+    """Return the absolute path of a tracked file that a sparse checkout leaves out; "" if there is none."""
     with contextlib.suppress(GitFailed):
-        for line in _git(folder, "ls-files", "-z", "-t").split("\0") if _top_of(os.path.realpath(folder)) else ():
+        for line in (
+            _run_git(folder, "ls-files", "-z", "-t").split("\0")
+            if _find_repository_root(os.path.realpath(folder))
+            else ()
+        ):
             if line.startswith("S ") and not os.path.lexists(path := os.path.join(folder, line[2:])):
                 return path
     return ""
 
 
-def _top_of(folder: str) -> str:
-    """The top of the repository that has a folder; "" if there is none."""
+def _find_repository_root(folder: str) -> str:
+    """Return the top of the repository that has a folder; "" if there is none."""
     while not os.path.lexists(os.path.join(folder, ".git")):
         if folder == os.path.dirname(folder):
             return ""
@@ -127,14 +139,14 @@ def _top_of(folder: str) -> str:
 
 
 def _has_rules(folder: str, project: str) -> bool:
-    """A repository that ignores the whole project, as one in a home folder may, says nothing about it."""
-    project, top = os.path.realpath(project), _top_of(folder)
-    if not top or top == project or top != _top_of(project):
+    """Return whether git's ignore rules apply. They do not if they ignore the whole project, as in a home folder."""
+    project, top = os.path.realpath(project), _find_repository_root(folder)
+    if not top or top == project or top != _find_repository_root(project):
         return bool(top)
-    return bool(_git(project, "ls-files", "--cached", "--others", "--exclude-standard", "--directory"))
+    return bool(_run_git(project, "ls-files", "--cached", "--others", "--exclude-standard", "--directory"))
 
 
-def _git(folder: str, *arguments: str) -> str:
+def _run_git(folder: str, *arguments: str) -> str:
     # In a hook, git's variables would name the repository relative to another folder.
     variables = {
         key: text for key, text in os.environ.items() if key not in ("GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE")

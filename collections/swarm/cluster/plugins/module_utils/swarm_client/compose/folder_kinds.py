@@ -11,9 +11,9 @@ import posixpath
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from ..deploy.data.project_folders import CONTENT, DATA, KIND_LABELS, MERGED, SEND, shown, volume_of
+from ..deploy.data.project_folders import CONTENT, DATA, KIND_LABELS, MERGED, SEND, format_folder, name_folder_volume
 from . import content
-from .folder_files import GitFailed, Selection, files_in, is_file_name, select
+from .folder_files import GitFailed, Selection, is_file_name, list_files, select_files
 from .nodes import Node
 from .project import Project
 
@@ -22,39 +22,39 @@ Recall = Callable[[list[str]], Mapping[str, str]]
 LONGEST_NAME = 200  # of a volume
 
 
-def nothing_deployed(_read_only: list[str]) -> Mapping[str, str]:
-    """The `Recall` of a new stack."""
+def recall_nothing(_read_only: list[str]) -> Mapping[str, str]:
+    """Return no folders. It is the `Recall` of a new stack."""
     return {}
 
 
 def is_inside(path: str, folder: str) -> bool:
-    """Whether a path is the folder, or below it."""
+    """Return whether a path is the folder, or below it."""
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
 def is_local(item: Node, project: Project) -> bool:
-    """Whether a mount means a path of the user's machine, and not one of the hosts."""
+    """Return whether a mount means a path of the user's machine, and not one of the hosts."""
     if project.request.stack_file or item.get("type") != "bind" or not item["source"]:
         return False
-    return not item["source"].text.startswith("/") or bool(_in_project(item.get("source"), project))
+    return not item["source"].text.startswith("/") or bool(_resolve_project_path(item.get("source"), project))
 
 
 def is_file(item: Node, project: Project) -> bool:
-    """Whether a local mount is a single file, which the stored variables may stand in for."""
-    return source_of(item, project) in project.stand_ins or os.path.isfile(item.get("source"))
+    """Return whether a local mount is a single file, which the stored variables may stand in for."""
+    return resolve_mount_source(item, project) in project.stand_ins or os.path.isfile(item.get("source"))
 
 
-def _in_project(source: str, project: Project) -> str:
-    """An absolute path as it is below the project's folder, which a link may lead to; "" if it is elsewhere."""
+def _resolve_project_path(source: str, project: Project) -> str:
+    """Return an absolute path as it is below the project's folder, which a link may lead to; "" if it is elsewhere."""
     folder = project.request.folder
     for start in (it for it in (folder, os.path.realpath(folder)) if it != "/" and is_inside(source, it)):
         return os.path.normpath(os.path.join(folder, os.path.relpath(source, start)))
     return ""
 
 
-def source_of(item: Node, project: Project) -> str:
-    """The absolute path of a local mount."""
-    return _in_project(item.get("source"), project) or str(item.get("source"))
+def resolve_mount_source(item: Node, project: Project) -> str:
+    """Return the absolute path of a local mount."""
+    return _resolve_project_path(item.get("source"), project) or str(item.get("source"))
 
 
 @dataclass(eq=False)
@@ -68,25 +68,25 @@ class Folder:
     kind: str = ""
     is_deployed: bool = False
     is_root: bool = False
-    has_files: bool | None = None  # that would travel; None until it is needed
+    has_files: bool | None = None  # that would be sent; None until it is needed
 
     @property
     def writers(self) -> list[str]:
-        """The services that mount it without :ro."""
+        """Return the services that mount it without :ro."""
         return list(dict.fromkeys(name for name, item in self.uses if not item["read_only"]))
 
     @property
     def has_volume(self) -> bool:
-        """Whether it is in a volume, its own or another folder's."""
+        """Return whether it is in a volume, its own or another folder's."""
         return self.kind in (DATA, MERGED)
 
-    def how_to_label(self, kind: str) -> str:
-        """The label that chooses this kind."""
+    def format_label(self, kind: str) -> str:
+        """Return the label that chooses this kind."""
         return f"swarm.volumes.{kind}: {self.uses[0][1].get('target')}"
 
 
-def _words(service: Node, *names: str) -> Iterator[tuple[str, Node, str]]:
-    """Each entry of these labels, with the label's name and its node."""
+def _list_label_entries(service: Node, *names: str) -> Iterator[tuple[str, Node, str]]:
+    """Yield each entry of these labels, with the label's name and its node."""
     for name, node in (*service["labels"].items(), *service["deploy"]["labels"].items()):
         if name in names:
             yield from ((name, node, word.strip()) for word in (node.value or "").split(","))
@@ -105,7 +105,7 @@ class Folders:
         self.all: dict[str, Folder] = {}
         self._sent: dict[str, Node] = {}  # by absolute path
         for name, service in project.document["services"].items() if not project.request.stack_file else ():
-            self._collect(name, service)
+            self._collect_mounts(name, service)
         read_only = [it.path for it in self.all.values() if self._is_only_read(it)]
         for path, kind in recall(read_only).items() if self.all else ():
             source = os.path.normpath(os.path.join(project.request.folder, os.path.expanduser(path)))
@@ -113,128 +113,134 @@ class Folders:
             if folder.label in ("", kind) or CONTENT not in (folder.label, kind):
                 folder.path, folder.kind, folder.is_deployed = path, folder.label or kind, True
         for folder in sorted(self.all.values(), key=lambda it: it.source):  # each after those around it
-            self._decide(folder)
+            self._decide_kind(folder)
         for folder in (it for it in self.all.values() if it.uses):
-            if problem := self._problem(folder):
-                project.findings.refuse(folder.uses[0][1], f"{shown(folder.path)} {problem}")
+            if problem := self._find_problem(folder):
+                project.findings.refuse(folder.uses[0][1], f"{format_folder(folder.path)} {problem}")
                 folder.kind = ""
         for source, node in self._sent.items():
-            self._check_sent(source, node)
+            self._check_sent_path(source, node)
 
-    def _collect(self, name: str, service: Node) -> None:
+    def _collect_mounts(self, name: str, service: Node) -> None:
         findings, start = self._project.findings, self._project.request.folder
         mounts = [it for it in service["volumes"] if is_local(it, self._project) and not is_file(it, self._project)]
         named: dict[str, Folder] = {}
         for item in mounts:
-            source, written = source_of(item, self._project), posixpath.normpath(item["source"].text)
+            source, written = resolve_mount_source(item, self._project), posixpath.normpath(item["source"].text)
             path = written if written.startswith("~") else os.path.relpath(source, start)
             folder = self.all.setdefault(source, Folder(path, source))
             folder.uses.append((name, item))
             named[written] = named[posixpath.normpath(item.get("target", ""))] = folder
         known = f"this service has {', '.join(item.get('target', '') for item in mounts) or 'none'}"
-        for label, node, word in _words(service, *KIND_LABELS):
+        for label, node, word in _list_label_entries(service, *KIND_LABELS):
             chosen = named.get(posixpath.normpath(word)) if word else None
             if chosen is None:
                 findings.refuse(node, f"{word!r} is not a mounted folder of the project; {known}")
             elif chosen.label not in ("", KIND_LABELS[label]):
-                findings.refuse(node, f"another label makes {shown(chosen.path)} {chosen.label}")
+                findings.refuse(node, f"another label makes {format_folder(chosen.path)} {chosen.label}")
             else:
                 chosen.label = chosen.kind = KIND_LABELS[label]
-        for _label, node, word in _words(service, SEND):
-            if source := _sent_path(word, mounts, self._project):
+        for _label, node, word in _list_label_entries(service, SEND):
+            if source := _resolve_sent_path(word, mounts, self._project):
                 self._sent[source] = node
             else:
                 findings.refuse(node, f"{word!r} is not in a mounted folder of the project; {known}")
 
     def _is_only_read(self, folder: Folder) -> bool:
-        """Whether it has files here, and no service may write to any part of it."""
-        near = (it for it in self.all.values() if is_inside(it.source, folder.source) or it in self._around(folder))
-        return not any(it.writers for it in near) and any(files_in(folder.source))
+        """Return whether it has files here, and no service may write to any part of it."""
+        near = (
+            it for it in self.all.values() if is_inside(it.source, folder.source) or it in self._list_parents(folder)
+        )
+        return not any(it.writers for it in near) and any(list_files(folder.source))
 
-    def _decide(self, folder: Folder) -> None:
-        outer = max((it for it in self._around(folder) if it.is_root), key=lambda it: len(it.source), default=None)
+    def _decide_kind(self, folder: Folder) -> None:
+        outer = max(
+            (it for it in self._list_parents(folder) if it.is_root), key=lambda it: len(it.source), default=None
+        )
         if outer is not None and self._belongs_to(folder, outer):
             folder.kind = folder.kind or outer.kind
         else:
-            folder.kind = folder.kind or self._by_writers(folder)
+            folder.kind = folder.kind or self._choose_kind_by_writers(folder)
             folder.is_root = folder.has_volume
 
     def _belongs_to(self, folder: Folder, root: Folder) -> bool:
-        """A folder without files gets its own volume beside a project's sources, as a database's should."""
+        """Return whether a folder uses the root's volume.
+
+        An empty one among sources gets its own, as for a database."""
         if folder.is_deployed or folder.kind == CONTENT or (folder.kind, root.kind) == (MERGED, DATA):
             return False
         is_pure_data = folder.kind == DATA or (folder.writers and not self._has_files(folder))
         return root.is_deployed or root.kind == DATA or not is_pure_data or not self._has_files(root)
 
-    def _by_writers(self, folder: Folder) -> str:
+    def _choose_kind_by_writers(self, folder: Folder) -> str:
         if not folder.writers:  # an empty one may be filled through a folder around it
-            is_filled = not any(files_in(folder.source)) and any(it.writers for it in self._around(folder))
+            is_filled = not any(list_files(folder.source)) and any(it.writers for it in self._list_parents(folder))
             return MERGED if is_filled else CONTENT
         services = self._project.document["services"]
         is_single = all(_is_single(services[name]) for name in folder.writers)
         return MERGED if is_single or not self._has_files(folder) else CONTENT
 
     def _has_files(self, folder: Folder) -> bool:
-        """An error counts as files. It is reported if they have to travel."""
+        """Return whether a folder has files to send. An error counts as files, and is reported when they are sent."""
         if folder.has_files is None:
             try:
-                folder.has_files = self._select(folder, []).has_files
+                folder.has_files = self._select_paths(folder, []).has_files
             except (OSError, GitFailed):
                 folder.has_files = True
         return folder.has_files
 
-    def _select(self, folder: Folder, left_out: list[str]) -> Selection:
+    def _select_paths(self, folder: Folder, left_out: list[str]) -> Selection:
         sent = [os.path.relpath(it, folder.source) for it in self._sent if is_inside(it, folder.source)]
         sent += ["."] if any(is_inside(folder.source, it) for it in self._sent) else []
-        return select(folder.source, self._project.request.folder, left_out, sent, content.MOST_FILES)
+        return select_files(folder.source, self._project.request.folder, left_out, sent, content.MOST_FILES)
 
-    def selection(self, root: Folder, left_out: list[str]) -> Selection:
-        """What travels into a merged root. Raises OSError and GitFailed."""
+    def select_root_files(self, root: Folder, left_out: list[str]) -> Selection:
+        """Return the files to send to a merged root. Raises OSError and GitFailed."""
         inner = [it for it in self.all.values() if it is not root and is_inside(it.source, root.source)]
         apart = [os.path.relpath(it.source, root.source) for it in inner if it.is_root or it.kind == DATA]
-        return self._select(root, [*apart, *left_out])
+        return self._select_paths(root, [*apart, *left_out])
 
-    def _problem(self, folder: Folder) -> str:
-        as_data, exists = folder.how_to_label(DATA), os.path.isdir(folder.source)
+    def _find_problem(self, folder: Folder) -> str:
+        as_data, exists = folder.format_label(DATA), os.path.isdir(folder.source)
         if not exists and os.path.exists(folder.source):
             return "is neither a file nor a folder; for a path on the hosts, write an absolute one outside the project"
         if not exists and is_file_name(folder.source) and not folder.label and not folder.is_deployed:
             return f"is missing on this machine. Create the file, or label the service `{as_data}` if it is a folder"
-        if folder.has_volume and len(self.volume(folder)) > LONGEST_NAME:
-            return f"gives a volume's name of more than {LONGEST_NAME} characters; use a named volume"
+        if folder.has_volume and len(self.name_volume(folder)) > LONGEST_NAME:
+            return f"would need a volume name of more than {LONGEST_NAME} characters; use a named volume"
         return ""
 
-    def _check_sent(self, source: str, node: Node) -> None:
+    def _check_sent_path(self, source: str, node: Node) -> None:
         around = [it for it in self.all.values() if it.kind and is_inside(source, it.source)]
         closest = max(around, key=lambda it: len(it.source), default=None)
-        path = shown(os.path.relpath(source, self._project.request.folder))
-        if not os.path.islink(source) and not any(files_in(source)):  # a file counts as its own
+        path = format_folder(os.path.relpath(source, self._project.request.folder))
+        if not os.path.islink(source) and not any(list_files(source)):  # a file counts as its own
             self._project.findings.refuse(node, f"{path} is missing or empty on this machine; build it first")
         elif closest is not None and closest.kind == DATA:
             advice = f"to send it, name the folder in the label swarm.volumes.{MERGED}"
-            self._project.findings.refuse(node, f"{shown(closest.path)} is data, so no file travels; {advice}")
+            self._project.findings.refuse(node, f"{format_folder(closest.path)} is data, so no file is sent; {advice}")
 
-    def _around(self, folder: Folder) -> list[Folder]:
+    def _list_parents(self, folder: Folder) -> list[Folder]:
         return [it for it in self.all.values() if it is not folder and is_inside(folder.source, it.source)]
 
-    def root_of(self, folder: Folder) -> Folder:
-        """The root that has a folder's files."""
+    def find_root(self, folder: Folder) -> Folder:
+        """Return the root that has a folder's files."""
         roots = (it for it in self.all.values() if it.is_root and is_inside(folder.source, it.source))
         return max(roots, key=lambda it: len(it.source))
 
-    def roots_in(self, folder: Folder) -> list[Folder]:
-        """The roots below a folder."""
-        return [it for it in self.all.values() if it.is_root and folder in self._around(it)]
+    def list_inner_roots(self, folder: Folder) -> list[Folder]:
+        """Return the roots below a folder."""
+        return [it for it in self.all.values() if it.is_root and folder in self._list_parents(it)]
 
-    def volume(self, folder: Folder) -> str:
-        """The volume that has a folder."""
-        return volume_of(self._project.name, self.root_of(folder).path)
+    def name_volume(self, folder: Folder) -> str:
+        """Return the volume that has a folder."""
+        return name_folder_volume(self._project.name, self.find_root(folder).path)
 
 
-def _sent_path(word: str, mounts: list[Node], project: Project) -> str:
-    """The absolute path here of a path in the container or in the project; "" if none of these mounts has it."""
+def _resolve_sent_path(word: str, mounts: list[Node], project: Project) -> str:
+    """Return the absolute path here of a path in the container or in the project; "" if none of these mounts has it."""
     word = posixpath.normpath(word) if word else ""
-    targets = {posixpath.normpath(item.get("target", "")): source_of(item, project) for item in mounts}
+    targets = {posixpath.normpath(item.get("target", "")): resolve_mount_source(item, project) for item in mounts}
     if target := max((it for it in targets if word and is_inside(word, it)), key=len, default=""):
         return os.path.normpath(os.path.join(targets[target], os.path.relpath(word, target)))
     source = os.path.normpath(os.path.join(project.request.folder, os.path.expanduser(word)))

@@ -13,7 +13,7 @@ from dataclasses import replace
 from ..deploy.desired import FormerValue
 from ..resources.service_values import image_name
 from .nodes import ComposeError, Findings, Node
-from .project import Project, load
+from .project import Project, load_project
 
 Keys = tuple[str, ...]
 
@@ -24,7 +24,7 @@ def find_former_values(project: Project) -> list[FormerValue]:
     if name is None:
         return []
     try:
-        former = load(replace(project.request, name=project.name, opened=[]), Findings(), name_variable=name)
+        former = load_project(replace(project.request, name=project.name, opened=[]), Findings(), name_variable=name)
     except ComposeError:  # no release has deployed these files
         return []
     present = {(keys, node.value) for keys, node in _list_texts(project.document, ())}

@@ -21,9 +21,9 @@ NUMBER, SIZE, DURATION, MODE = map(
 )
 PATH = Scalar(scalars.read_text, is_path=True)
 ANYTHING = Unchecked()
-TEXTS = Items(TEXT, identity=Node.plain)
-TEXT_OR_TEXTS = Items(TEXT, identity=Node.plain, short=short.to_list)
-PATHS = Items(PATH, identity=Node.plain, short=short.to_list)
+TEXTS = Items(TEXT, identity=Node.to_plain)
+TEXT_OR_TEXTS = Items(TEXT, identity=Node.to_plain, short=short.to_list)
+PATHS = Items(PATH, identity=Node.to_plain, short=short.to_list)
 PAIRS = Names(Scalar(scalars.format_value), short.expand_pairs)
 COMMAND = Items(TEXT, whole=True, short=short.split_command)
 HOSTS = Names(TEXT_OR_TEXTS, short.expand_hosts)
@@ -364,7 +364,7 @@ _VOLUME = _make_group(
 _BLOB = _make_fields(name=TEXT, external=_EXTERNAL, file=PATH, environment=TEXT, labels=PAIRS, template_driver=TEXT)
 _NO_DRIVER = "the cluster stores secrets itself; set `file` or `environment`"
 _SECRET = _make_group(**_BLOB, driver=_mark_refused(TEXT, _NO_DRIVER), driver_opts=_mark_refused(PAIRS, _NO_DRIVER))
-_INCLUDED_ENV = Items(PATH, identity=Node.plain, short=lambda node: [node])  # keeps an empty path, which is refused
+_INCLUDED_ENV = Items(PATH, identity=Node.to_plain, short=lambda node: [node])  # keeps an empty path, which is refused
 _INCLUDE = Fields(
     _make_fields(path=PATHS, env_file=_INCLUDED_ENV, project_directory=PATH), short.make_key_expander("path")
 )

@@ -12,14 +12,14 @@ import stat
 from collections.abc import Sequence
 from typing import Any
 
-from ..deploy.data.project_folders import CONTENT, DATA, MERGED, OWNER, PATH, shown
+from ..deploy.data.project_folders import CONTENT, DATA, MERGED, OWNER, PATH, format_folder
 from ..deploy.desired import Gap, ProjectFolder
 from ..deploy.state import FILES, NO_FILES
 from ..resources.blobs import LARGEST
 from .build_context import find_mask
 from .content import CannotTravel, Content, MergedFiles, TooLarge
-from .folder_files import GitFailed, Selection, files_in, first_not_checked_out
-from .folder_kinds import Folder, Folders, Recall, is_inside, source_of
+from .folder_files import GitFailed, Selection, find_sparse_omission, list_files
+from .folder_kinds import Folder, Folders, Recall, is_inside, resolve_mount_source
 from .nodes import Node
 from .objects import Objects
 from .order import to_cluster_name
@@ -46,12 +46,12 @@ class LocalPaths:
 
     def translate(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
         """Return the mounts and the configs that replace one bind mount. Raises ComposeError."""
-        folder = self.folders.all.get(source_of(item, self._objects.project))
+        folder = self.folders.all.get(resolve_mount_source(item, self._objects.project))
         for key in (key for key in ("propagation", "recursive") if item["bind"][key]):
             self._objects.findings.warn(item, f"{key} is ignored: only a path on the hosts is a bind mount")
         advice = "put it on the hosts or into a volume"
         if folder and folder.kind == MERGED:
-            advice = f"for a volume that gets none of its files, label the service `{folder.how_to_label(DATA)}`"
+            advice = f"for a volume that gets none of its files, label the service `{folder.format_label(DATA)}`"
         try:
             return (
                 self._translate_folder(folder, item, service)
@@ -60,29 +60,31 @@ class LocalPaths:
             )
         except OSError as error:
             remedy = f"; {advice}" if folder and folder.kind == MERGED else ""
-            raise item.error(f"cannot read {error.filename}: {error.strerror}{remedy}") from None
+            raise item.make_error(f"cannot read {error.filename}: {error.strerror}{remedy}") from None
         except TooLarge as error:
-            raise item.error(f"{item['source'].text} exceeds the limit of {error}; {advice}") from None
+            raise item.make_error(f"{item['source'].text} exceeds the limit of {error}; {advice}") from None
         except CannotTravel as error:
-            raise item.error(str(error)) from None
+            raise item.make_error(str(error)) from None
         except GitFailed as error:
-            raise item.error(f"cannot determine which files of {item['source'].text} git ignores: {error}") from None
+            raise item.make_error(
+                f"cannot determine which files of {item['source'].text} git ignores: {error}"
+            ) from None
 
     def describe_folders(self) -> list[ProjectFolder]:
         """Describe for the plan the root folders that services use, and the content that is sent in images."""
         found: dict[str, ProjectFolder] = {}
         for folder in sorted((it for it in self.folders.all.values() if it.uses), key=lambda it: it.source):
-            subject = self.folders.root_of(folder) if folder.has_volume else folder
+            subject = self.folders.find_root(folder) if folder.has_volume else folder
             if subject.path in found or not (folder.has_volume or folder.path in self.images):
                 continue
             digest, files = self.images.get(subject.path, (NO_FILES, None))
             found[subject.path] = ProjectFolder(
                 path=subject.path,
                 kind=subject.kind,
-                volume=self.folders.volume(folder) if folder.has_volume else "",
+                volume=self.folders.name_volume(folder) if folder.has_volume else "",
                 writers=folder.writers,
                 labelled=bool(subject.label),
-                has_files=any(files_in(subject.source)),
+                has_files=any(list_files(subject.source)),
                 place=folder.uses[0][1].locate_message(""),
                 digest=digest,
                 listing=files.listing if isinstance(files, MergedFiles) else {},
@@ -101,7 +103,7 @@ class LocalPaths:
         return {it.path: it.uses[0][1].locate_message("") for it in copies if it.path.startswith(("../", "~/"))}
 
     def _translate_file(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
-        source = source_of(item, self._objects.project)
+        source = resolve_mount_source(item, self._objects.project)
         self._files.add(source)
         if not item["read_only"]:
             message = f"{item['source'].text} is a single file, so it is read-only; add :ro"
@@ -118,7 +120,7 @@ class LocalPaths:
         if not folder.kind:  # it was refused
             return [], []
         target = posixpath.normpath(item.get("target"))
-        inner = {os.path.relpath(it.source, folder.source): it for it in self.folders.roots_in(folder)}
+        inner = {os.path.relpath(it.source, folder.source): it for it in self.folders.list_inner_roots(folder)}
         taken = [it.get("target", "") for it in service["volumes"]] + [
             it.value.partition(":")[0] for it in service["tmpfs"]
         ]
@@ -129,13 +131,13 @@ class LocalPaths:
             for path, root in sorted(inner.items())
             if not any(is_inside(f"{target}/{path}", it) for it in below)
         ]
-        if folder.kind != DATA and (absent := first_not_checked_out(folder.source)):
-            text = f"the sparse checkout lacks {shown(os.path.relpath(absent, self._request.folder))}"
+        if folder.kind != DATA and (absent := find_sparse_omission(folder.source)):
+            text = f"the sparse checkout lacks {format_folder(os.path.relpath(absent, self._request.folder))}"
             self._add_gap(item, service, target, text, is_odd=True)
         stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if folder.has_volume:
             return [self._make_volume_mount(folder, target, item, service), *nested], []
-        if not inner and not any(files_in(folder.source)):
+        if not inner and not any(list_files(folder.source)):
             self._note_emptiness(item, service, target, folder)
         is_image = os.path.isdir(folder.source) and (folder.writers or folder.label or folder.is_deployed)
         files = None if is_image else _list_config_files(folder.source, list(inner))
@@ -156,7 +158,7 @@ class LocalPaths:
 
     def _warn_of_own_env_file(self, item: Node, path: str, folder: Folder, covered: list[str]) -> None:
         """Warn that a folder's image has this machine's version of an env file, unless another mount covers it."""
-        file = shown(os.path.relpath(path, self._request.folder))
+        file = format_folder(os.path.relpath(path, self._request.folder))
         target = posixpath.join(item.get("target"), os.path.relpath(path, folder.source))
         if target not in covered:
             fact = (
@@ -166,7 +168,7 @@ class LocalPaths:
             self._objects.findings.warn(item, f"{fact}; also mount {file}:{target}:ro")
 
     def _make_volume_mount(self, folder: Folder, target: str, item: Node, service: Node) -> Entry:
-        root = self.folders.root_of(folder)
+        root = self.folders.find_root(folder)
         labels = {**self._objects.make_labels(), PATH: root.path, **self._make_owner_label(folder)}
         if root.kind == MERGED:
             labels[FILES] = self._select_merged_files(root, item)
@@ -177,7 +179,7 @@ class LocalPaths:
                 self._note_gaps(item, service, root.source, *selection.paths, target=target)
         mount = {
             "type": "volume",
-            "source": self.folders.volume(folder),
+            "source": self.folders.name_volume(folder),
             "target": target,
             "readonly": item.get("read_only"),
             "no_copy": True,
@@ -189,11 +191,11 @@ class LocalPaths:
     def _select_merged_files(self, root: Folder, item: Node) -> str:
         """Select the files that are sent into a merged root folder, and return their digest."""
         if root.path not in self._selections:
-            selection = self.folders.selection(root, self._find_secret_files(root.source, item))
+            selection = self.folders.select_root_files(root, self._find_secret_files(root.source, item))
             if selection.paths:
-                inner = [os.path.relpath(it.source, root.source) for it in self.folders.roots_in(root)]
-                files = MergedFiles.among(root.source, selection.paths, inner, find_mask(self._request.folder))
-                self.images[root.path] = files.digest(root.path), files
+                inner = [os.path.relpath(it.source, root.source) for it in self.folders.list_inner_roots(root)]
+                files = MergedFiles.from_paths(root.source, selection.paths, inner, find_mask(self._request.folder))
+                self.images[root.path] = files.compute_digest(root.path), files
             self._selections[root.path] = selection
         return self.images[root.path][0] if root.path in self.images else NO_FILES
 
@@ -201,7 +203,7 @@ class LocalPaths:
         """Return the label that copies a folder's owner and mode to its new volume.
 
         Only a folder that the user has given to another owner or made world-writable gets the label."""
-        if not os.path.isdir(folder.source) or (folder.kind == DATA and any(files_in(folder.source))):
+        if not os.path.isdir(folder.source) or (folder.kind == DATA and any(list_files(folder.source))):
             return {}
         status, usual = os.stat(folder.source), os.stat(self._request.folder)
         ids = f"{status.st_uid}:{status.st_gid}" if status.st_uid not in (0, usual.st_uid) else "0:0"
@@ -216,18 +218,18 @@ class LocalPaths:
         return secrets
 
     def _make_image_mount(self, item: Node, path: str, mount_points: list[str]) -> Entry:
-        source = source_of(item, self._objects.project)
+        source = resolve_mount_source(item, self._objects.project)
         if path not in self.images:
-            content = Content.of(
+            content = Content.from_source(
                 source, mount_points, self._find_secret_files(source, item), find_mask(self._request.folder)
             )
-            self.images[path] = content.digest(path), content
+            self.images[path] = content.compute_digest(path), content
         mount = {"type": CONTENT, "source": self.images[path][0], "target": item.get("target"), "labels": {PATH: path}}
         return {**mount, "readonly": True} if item["read_only"] else mount
 
     def _note_emptiness(self, item: Node, service: Node, target: str, folder: Folder) -> None:
         is_missing = not os.path.isdir(folder.source)
-        text = f"{shown(folder.path)} {'is missing' if is_missing else 'has no files to send'} on this machine"
+        text = f"{format_folder(folder.path)} {'is missing' if is_missing else 'has no files to send'} on this machine"
         self._add_gap(item, service, target, text, is_odd=is_missing and not folder.has_volume)
 
     def _note_gaps(self, item: Node, service: Node, folder: str, *paths: str, target: str = "") -> None:

@@ -32,7 +32,7 @@ def translate_mounts(service: Node, objects: Objects, local: LocalPaths) -> tupl
     for item in service["volumes"]:
         with objects.findings.collect_errors():
             if not item["target"]:
-                raise item.error("the entry needs a target")
+                raise item.make_error("the entry needs a target")
             own, files = (
                 local.translate(item, service)
                 if is_local(item, objects.project)
@@ -77,9 +77,9 @@ def is_plain_volume(mount: Entry) -> bool:
 def _translate_mount(item: Node, objects: Objects) -> Entry:
     kind, bind, volume, tmpfs = item.get("type", "volume"), item["bind"], item["volume"], item["tmpfs"]
     if kind in ("npipe", "image") and not objects.stack_file:
-        raise item["type"].error(f"a service cannot have a mount of type {kind}; use a volume, or COPY the files")
+        raise item["type"].make_error(f"a service cannot have a mount of type {kind}; use a volume, or COPY the files")
     if kind == "bind" and not item["source"]:
-        raise item.error("a bind mount needs a source")
+        raise item.make_error("a bind mount needs a source")
     entry = {
         "type": kind,
         "source": item.get("source"),

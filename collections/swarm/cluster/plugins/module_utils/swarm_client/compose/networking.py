@@ -19,12 +19,12 @@ def translate_networks(name: str, service: Node, objects: Objects) -> list[Entry
     mode = service["network_mode"]
     if mode and mode.value != "default":
         if mode.value not in ("host", "none", "bridge"):
-            raise mode.error(
+            raise mode.make_error(
                 "tasks cannot share a network namespace; put both services on one network, where they reach each "
                 "other by name"
             )
         if service["networks"]:
-            raise mode.error("a service cannot have both network_mode and networks; remove one")
+            raise mode.make_error("a service cannot have both network_mode and networks; remove one")
         return [] if mode.value == "bridge" else [{"name": mode.value, "aliases": [], "driver_opts": None}]
     others = [] if objects.stack_file else _list_other_names(service)
     found = []
@@ -78,7 +78,7 @@ def translate_ports(service: Node, objects: Objects) -> tuple[list[Entry], dict[
 def _expand_port_range(item: Node) -> list[Entry]:
     """Return an entry for each port of a published range. As with the docker CLI, they all have the same target."""
     if not 0 < item.get("target", 0) <= 65535:
-        raise item.error("the entry needs a target port from 1 to 65535")
+        raise item.make_error("the entry needs a target port from 1 to 65535")
     common = {"protocol": item.get("protocol", "tcp"), "mode": item.get("mode", "ingress"), "name": item.get("name")}
     numbers = parse_port_range(item.get("published", "0"))
     return [{"target_port": item.get("target"), "published_port": number or None, **common} for number in numbers]
@@ -120,7 +120,7 @@ def _make_addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]
     if is_lenient:
         objects.findings.warn(limited[0], f"host_ip has no effect, and the port is open on ALL addresses: {problem}")
         return {}
-    raise limited[0].error(problem)
+    raise limited[0].make_error(problem)
 
 
 def check_published_once(services: Node, objects: Objects) -> None:

@@ -57,15 +57,15 @@ class Node:
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the plain value of a key."""
-        found = self[name].plain()
+        found = self[name].to_plain()
         return default if found is None else found
 
-    def plain(self) -> Any:
+    def to_plain(self) -> Any:
         """Return the value without locations."""
         if isinstance(self.value, dict):
-            return {name: part.plain() for name, part in self.value.items()}
+            return {name: part.to_plain() for name, part in self.value.items()}
         if isinstance(self.value, list):
-            return [part.plain() for part in self.value]
+            return [part.to_plain() for part in self.value]
         return self.value
 
     def replace_value(self, value: Any) -> Node:
@@ -92,7 +92,7 @@ class Node:
         """Prefix a message with the file, the line and the key."""
         return ": ".join(part for part in (self.place, self.key, message) if part)
 
-    def error(self, message: str) -> ComposeError:
+    def make_error(self, message: str) -> ComposeError:
         """Return an error that points here."""
         return ComposeError(self.locate_message(message))
 

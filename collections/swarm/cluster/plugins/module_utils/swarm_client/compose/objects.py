@@ -40,14 +40,14 @@ class Objects:
         entries = self.project.document[kind]
         if not entries.has(key) and (kind, key) != ("networks", "default"):
             near = suggest_word(key, dict(entries.items()))
-            raise user.error(f"{kind[:-1]} {key} is used, but not declared under the top-level key {kind}{near}")
+            raise user.make_error(f"{kind[:-1]} {key} is used, but not declared under the top-level key {kind}{near}")
         self.places[f"{kind}/{key}"] = entries[key].locate_message("")
         return entries[key]
 
     def resolve_name(self, key: str, entry: Node) -> str:
         """Return an object's name in the cluster. Raises ComposeError."""
         if entry["name"].value == "" and not self.stack_file:
-            raise entry["name"].error("the name is empty; give it a value, or remove the key")
+            raise entry["name"].make_error("the name is empty; give it a value, or remove the key")
         external = entry.get("external")
         if isinstance(external, str):
             return external
@@ -61,7 +61,7 @@ class Objects:
             name = name.replace(".", "-")  # the cluster allows no dot in a network's name
             keys = [other.replace(".", "-") for other, _entry in self.project.document["networks"].items()]
             if keys.count(key.replace(".", "-")) > 1:
-                raise entry.error(f"another network also gets the name {name}; rename one of them")
+                raise entry.make_error(f"another network also gets the name {name}; rename one of them")
         if key not in self.networks:
             settings = {} if entry["external"] else self._translate_network_settings(entry)
             self.networks[key] = {"name": name, "external": bool(entry["external"]), **settings}
@@ -99,7 +99,7 @@ class Objects:
         """Add a secret or config that a service uses, and return the service's reference to it."""
         key = item.get("source")
         if not key:
-            raise item.error("the entry needs a source")
+            raise item.make_error("the entry needs a source")
         self.add_blob(kind, key, self.find_declaration(kind, key, item))
         return {
             "key": key,
@@ -152,7 +152,7 @@ class Objects:
         if not data and not self.stack_file:
             data, template = EMPTY, True
         if not 1 <= len(data) <= LARGEST[kind[:-1]]:
-            raise entry.error(f"the content has {len(data)} bytes, but must have 1 to {LARGEST[kind[:-1]]}")
+            raise entry.make_error(f"the content has {len(data)} bytes, but must have 1 to {LARGEST[kind[:-1]]}")
         labels = self.make_labels(entry["labels"])
         self.blobs[kind][key] = {"name": name, "external": False, "labels": labels, "template": template}
         self.contents[f"{kind}/{key}"] = base64.b64encode(data).decode()
@@ -164,9 +164,9 @@ class Objects:
         if entry["environment"]:
             value = self.project.request.variables.get(entry.get("environment"))
             if value is None:
-                raise entry["environment"].error(f"{entry.get('environment')} is not set")
+                raise entry["environment"].make_error(f"{entry.get('environment')} is not set")
             return value.encode(errors="surrogateescape")
         if entry.get("content") is not None:
             return str(entry.get("content")).encode(errors="surrogateescape")
         sources = "file, content, environment" if kind == "configs" else "file, environment"
-        raise entry.error(f"the content has no source; set {sources}, or external: true")
+        raise entry.make_error(f"the content has no source; set {sources}, or external: true")

@@ -49,10 +49,10 @@ class Project:
     def read_sent_file(self, path: Node) -> bytes:
         """Return what tasks get for the file that a value names. Raises ComposeError."""
         stand_in = self.stand_ins.get(path.value)
-        return stand_in.content if stand_in else self.request.content(path)
+        return stand_in.content if stand_in else self.request.read_content(path)
 
 
-def load(request: Request, findings: Findings, name_variable: str | None = None) -> Project:
+def load_project(request: Request, findings: Findings, name_variable: str | None = None) -> Project:
     """Load a project. Raises ComposeError with all errors that it found.
 
     NAME_VARIABLE holds the project's name, unless `name_variable` is given."""
@@ -104,7 +104,7 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
     return replace(project, env_origins=files.origins, stand_ins=stand_ins)
 
 
-def outline(request: Request) -> tuple[str, list[str]]:
+def read_outline(request: Request) -> tuple[str, list[str]]:
     """Return the project's name and the services in its own files, without a check of the rest."""
     loader = _Loader(request, Findings())
     parsed = [document for source in request.sources for document in loader.parse_source(source)]
@@ -116,22 +116,22 @@ def _choose_name(documents: Sequence[Node], request: Request) -> str:
     """Return the last `name` in the files, or else the folder's name."""
     named = [document["name"] for document in documents if document.has("name")]
     if not named:
-        return stack_name_of(os.path.basename(request.folder))
+        return to_stack_name(os.path.basename(request.folder))
     node = replace(named[-1], key="name")
     text = "" if node.value is None else node.text
     try:
         name = env.substitute_variables(text, request.variables, lambda _name: None)
         local = env.substitute_variables(text, request.local_variables, lambda _name: None) if request.stored else name
     except ValueError as error:
-        raise node.error(str(error)) from None
+        raise node.make_error(str(error)) from None
     if name != local:
-        raise node.error("a stored variable cannot choose the stack; name it with --project-name")
+        raise node.make_error("a stored variable cannot choose the stack; name it with --project-name")
     if not name.strip():
-        raise node.error("the name is empty; give it a value, or remove the key to use the folder's name")
-    return stack_name_of(name)
+        raise node.make_error("the name is empty; give it a value, or remove the key to use the folder's name")
+    return to_stack_name(name)
 
 
-def stack_name_of(name: str) -> str:
+def to_stack_name(name: str) -> str:
     """Drop the characters that a project's name cannot have."""
     return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
 
@@ -152,7 +152,9 @@ def _merge_file_values(
         own[name] = replace(service["environment"].wrap(variables.get(name)), variables=(name,))
     labels: dict[str, str] = {}
     for path in service["label_file"]:
-        labels.update(env.env_file(request.content(path), request.shorten_path(path.value), labels, findings))
+        labels.update(
+            env.parse_env_file(request.read_content(path), request.shorten_path(path.value), labels, findings)
+        )
     entries = {name: node for name, node in service.items() if name not in ("env_file", "label_file")}
     entries["environment"] = service["environment"].wrap({**found, **own})
     entries["labels"] = service["labels"].wrap({**labels, **dict(service["labels"].items())})
@@ -177,9 +179,9 @@ class _Loader:
         path = source if isinstance(source, Node) else Node(source, "")
         self.paths.append(path.value)
         if len(self.paths) > MOST_FILES:
-            raise path.error(f"the project loads more than the limit of {MOST_FILES} files")
+            raise path.make_error(f"the project loads more than the limit of {MOST_FILES} files")
         repeated = self._findings.warn if self._request.stack_file else self._findings.refuse
-        documents = parse_yaml(self._request.content(path), self._request.shorten_path(path.value), repeated)
+        documents = parse_yaml(self._request.read_content(path), self._request.shorten_path(path.value), repeated)
         return [document for document in documents if document.value is not None]
 
     def merge_documents(self, documents: Sequence[Node], checker: Checker, including: tuple[str, ...]) -> Node:
@@ -213,7 +215,7 @@ class _Loader:
         if not extends:
             return service
         if (document.file, name) in way or len(way) > DEEPEST:
-            raise extends.error(f"services extend each other in a cycle, or more than {DEEPEST} times in a row")
+            raise extends.make_error(f"services extend each other in a cycle, or more than {DEEPEST} times in a row")
         way = (*way, (document.file, name))
         _require_values([extends["file"]])
         if extends["file"]:
@@ -221,7 +223,7 @@ class _Loader:
         base = extends.get("service", "")
         if not document["services"].has(base):
             known = [name for name, _node in document["services"].items()]
-            raise extends.error(f"{document.file} has no service {base!r}{suggest_word(base, known)}")
+            raise extends.make_error(f"{document.file} has no service {base!r}{suggest_word(base, known)}")
         own = service.replace_value({key: node for key, node in service.items() if key != "extends"})
         return own.replace_value(
             merge_nodes(resolve_tags(self._resolve_extends(document, base, checker, way)), own, SERVICE).value
@@ -240,10 +242,10 @@ class _Loader:
     def _load_include(self, entry: Node, checker: Checker, including: tuple[str, ...]) -> Node:
         paths = list(entry["path"])
         if not paths:
-            raise entry.error("the entry needs a path")
+            raise entry.make_error("the entry needs a path")
         _require_values([*paths, entry["project_directory"], *entry["env_file"]])
         if paths[0].value in including or len(including) > DEEPEST:
-            raise paths[0].error(f"files include each other in a cycle, or more than {DEEPEST} levels deep")
+            raise paths[0].make_error(f"files include each other in a cycle, or more than {DEEPEST} levels deep")
         folder = entry.get("project_directory") or os.path.dirname(paths[0].value)
         env_files, local = self._request.choose_env_files(list(entry["env_file"]), folder), checker.local_variables
         variables = {**self._request.read_variables(env_files, checker.variables, self._findings), **checker.variables}
@@ -252,7 +254,7 @@ class _Loader:
         there = replace(checker, folder=folder, variables=variables, local_variables=local)
         parsed = [document for path in paths for document in self.parse_source(path)]
         found = self.merge_documents(parsed, there, (*including, paths[0].value))
-        services = {name: with_context(service, folder) for name, service in found["services"].items()}
+        services = {name: add_default_context(service, folder) for name, service in found["services"].items()}
         for name in services:
             self.variables_of.setdefault(name, variables)
         return found.replace_value({**found.value, "services": found["services"].replace_value(services)})
@@ -262,10 +264,10 @@ def _require_values(paths: Sequence[Node]) -> None:
     """Raise ComposeError for an empty path, so that an unset variable does not select the default path."""
     for path in paths:
         if path.value == "":
-            raise path.error("the path is empty; give it a value, or remove the key")
+            raise path.make_error("the path is empty; give it a value, or remove the key")
 
 
-def with_context(service: Node, folder: str) -> Node:
+def add_default_context(service: Node, folder: str) -> Node:
     """Return the service with `folder` as its build context, if its `build` names no context."""
     build = service["build"]
     if build.value is None or build["context"]:
@@ -279,8 +281,8 @@ def _add_included_objects(document: Node, included: Node) -> Node:
     for kind in KINDS:
         objects = dict(document[kind].items())
         for name, node in included[kind].items():
-            if name in objects and (objects[name].plain() or {}) != (node.plain() or {}):
-                raise node.error(f"{objects[name].place} defines it differently; rename one of them")
+            if name in objects and (objects[name].to_plain() or {}) != (node.to_plain() or {}):
+                raise node.make_error(f"{objects[name].place} defines it differently; rename one of them")
             objects[name] = node
         entries[kind] = included[kind].replace_value(objects)
     return document.replace_value(entries)

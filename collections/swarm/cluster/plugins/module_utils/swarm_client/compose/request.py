@@ -10,7 +10,7 @@ from typing import Any
 
 from ..resources.stack_variables import Variables
 from .nodes import ComposeError, Findings, Node
-from .variables import env_file
+from .variables import parse_env_file
 
 DOT_ENV = ".env"
 SHELL, CLUSTER = "the environment", "the cluster"
@@ -20,7 +20,7 @@ Layers = Mapping[str, Mapping[str, str]]
 """The variables of each source, by its name in messages. An earlier one wins."""
 
 
-def read_local(path: str) -> bytes:
+def read_local_file(path: str) -> bytes:
     """Read a file of this machine."""
     with open(path, "rb") as file:
         return file.read()
@@ -40,7 +40,7 @@ class Request:
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     profiles: Sequence[str] = ()
     stack_file: bool = False
-    read: Callable[[str], bytes] = read_local
+    read: Callable[[str], bytes] = read_local_file
     opened: list[str] = field(default_factory=list, compare=False)
     """The paths that the project has used. The copies of a request share this list."""
     files: dict[str, bytes] = field(default_factory=dict, compare=False, repr=False)
@@ -67,7 +67,7 @@ class Request:
             return isinstance(error, FileNotFoundError | IsADirectoryError)
         return False
 
-    def content(self, path: Node) -> bytes:
+    def read_content(self, path: Node) -> bytes:
         """Read the file that a value names. Raises ComposeError."""
         try:
             data = self._read_cached_file(path.value)
@@ -98,7 +98,9 @@ class Request:
         found: dict[str, str] = {}
         for path in paths:
             found.update(
-                env_file(self.content(path), self.shorten_path(path.value), {**found, **above}, findings, below)
+                parse_env_file(
+                    self.read_content(path), self.shorten_path(path.value), {**found, **above}, findings, below
+                )
             )
         return found
 

@@ -16,7 +16,7 @@ Entry = dict[str, Any]
 def choose_setting(plain: Node, deployed: Node) -> Any:
     """Return a setting that can be written at two places. Raises ComposeError if they disagree."""
     if plain.value is not None and deployed.value is not None and plain.value != deployed.value:
-        raise plain.error(f"{deployed.key} in line {deployed.line} has another value; remove one of them")
+        raise plain.make_error(f"{deployed.key} in line {deployed.line} has another value; remove one of them")
     return deployed.value if plain.value is None else plain.value
 
 
@@ -80,7 +80,7 @@ def _compute_swap_limit(total: Node, memory: int | None) -> int | None:
     if not total:
         return None
     if not memory or -1 < total.value < memory:
-        raise total.error(
+        raise total.make_error(
             "memswap_limit is the sum of memory and swap; set a mem_limit that is not larger than memswap_limit"
         )
     return -1 if total.value == -1 else int(total.value - memory)
@@ -88,7 +88,7 @@ def _compute_swap_limit(total: Node, memory: int | None) -> int | None:
 
 def _translate_ulimit(name: str, node: Node) -> Entry:
     if node.get("soft") is None or node.get("hard") is None:
-        raise node.error("write one number, or both soft and hard")
+        raise node.make_error("write one number, or both soft and hard")
     return {"name": name, "soft": node.get("soft"), "hard": node.get("hard")}
 
 
@@ -97,7 +97,7 @@ def _translate_generic_resources(given: Node) -> Entry | None:
     for item in given:
         spec = item["discrete_resource_spec"] or item["named_resource_spec"]
         if not spec["kind"] or not spec["value"]:
-            raise item.error("the entry needs a kind and a value")
+            raise item.make_error("the entry needs a kind and a value")
         kinds.setdefault(spec.get("kind"), []).append(spec.get("value"))
     return kinds or None
 
@@ -123,7 +123,7 @@ def _translate_gpus(requests: list[Node], objects: Objects) -> str | None:
 def _translate_device(item: Node) -> str:
     source = item.get("source", "")
     if not source.startswith("/"):
-        raise item.error(f"{source!r} is not a path such as /dev/fuse; for a GPU, set gpus")
+        raise item.make_error(f"{source!r} is not a path such as /dev/fuse; for a GPU, set gpus")
     return f"{source}:{item.get('target', source)}:{item.get('permissions', 'rwm')}"
 
 
@@ -140,7 +140,7 @@ def _translate_privileges(service: Node, objects: Objects) -> Entry:
             found["seccomp"] = {"mode": value}
         elif name == "seccomp":
             request = objects.project.request
-            profile = request.content(item.replace_value(os.path.join(request.folder, value)))
+            profile = request.read_content(item.replace_value(os.path.join(request.folder, value)))
             found["seccomp"] = {"profile": base64.b64encode(profile).decode()}
         elif name == "label" and part in ("disable", "user", "role", "type", "level"):
             found.setdefault("selinux", {})[part] = label or True

@@ -89,7 +89,7 @@ def _translate_command(service: Node, objects: Objects) -> Entry:
     if entrypoint not in ([], [""]) or objects.stack_file:
         return {"command": entrypoint, "args": command}
     if not command:
-        raise service["entrypoint"].error("an empty entrypoint needs a command; write the program to run there")
+        raise service["entrypoint"].make_error("an empty entrypoint needs a command; write the program to run there")
     return {"command": command}
 
 
@@ -99,7 +99,7 @@ def _split_command(given: Node, objects: Objects) -> Any:
     Compose ends a command that is a string at its first shell operator, because no shell runs it."""
     cut = None if objects.stack_file else _BEFORE_OPERATOR.match(given.text)
     if cut is None:
-        return given.plain()
+        return given.to_plain()
     objects.findings.warn(given, f"no shell runs the command, so it ends before {cut[2]}; write sh -c '…'")
     return shlex.split(cut[1])
 
@@ -129,7 +129,7 @@ def _translate_extra_hosts(given: Node) -> dict[str, list[str]]:
 def _translate_healthcheck(given: Node) -> Entry | None:
     if given["disable"]:
         return {"test": ["NONE"]}
-    return {key: node.plain() for key, node in given.items() if key != "disable"} or None
+    return {key: node.to_plain() for key, node in given.items() if key != "disable"} or None
 
 
 def _translate_placement(service: Node) -> Entry:
@@ -149,7 +149,7 @@ def _translate_mode(service: Node, is_job: bool, objects: Objects) -> Entry:
         mode = (mode or "replicated").removesuffix("-job") + ("-job" if is_job else "")
         replicas = 1 if replicas is None and mode.startswith("replicated") else replicas
     if replicas is not None and (mode or "").startswith("global"):
-        raise service["deploy"]["mode"].error("a global service has one task on each node; remove replicas")
+        raise service["deploy"]["mode"].make_error("a global service has one task on each node; remove replicas")
     return {"mode": mode, "replicas": replicas, "max_concurrent": replicas if mode == "replicated-job" else None}
 
 
@@ -159,7 +159,7 @@ def _translate_restart_policy(service: Node, is_job: bool, objects: Objects) -> 
         found = {key: node.value for key, node in policy.items() if node.value is not None}
         word = found.get("condition")
         if word and word not in ("on-failure", *_CONDITIONS):
-            raise policy["condition"].error(f"{word!r} is not none, on-failure or any")
+            raise policy["condition"].make_error(f"{word!r} is not none, on-failure or any")
         found.update({"condition": _CONDITIONS.get(word, word)} if word else {})
     else:
         found = _parse_restart(service["restart"], objects)
@@ -179,5 +179,5 @@ def _parse_restart(given: Node, objects: Objects) -> Entry:
         return {"condition": _CONDITIONS[word]}
     match = re.fullmatch(r"on-failure(?::([0-9]+))?", word)
     if not match:
-        raise given.error(f"{word!r} is not no, always, unless-stopped or on-failure[:COUNT]")
+        raise given.make_error(f"{word!r} is not no, always, unless-stopped or on-failure[:COUNT]")
     return {"condition": "on-failure", "max_attempts": int(match[1]) if match[1] else None}

@@ -68,7 +68,7 @@ def _list_sent_files(document: Node, request: Request) -> Iterator[str]:
 
 def _write_stand_in(path: str, members: list[str], is_imported: bool, request: Request, files: EnvFiles) -> StandIn:
     file = os.path.relpath(path, request.folder)
-    local = {} if request.lacks_file(path) else _split_entries(request.content(Node(path, "")), file)
+    local = {} if request.lacks_file(path) else _split_entries(request.read_content(Node(path, "")), file)
     members = [*members, *(name for name in local if file == DOT_ENV and name in request.stored)]
     lines = {name: f"{name}={quote_value(files.choose_value(name, file))}" for name in sorted(members)}
     files.handed.update(lines)

@@ -11,7 +11,7 @@ import os
 import re
 from collections.abc import Iterator
 
-from ..deploy.checks.variables import SHORTEST, masked
+from ..deploy.checks.variables import SHORTEST, mask_values
 from .nodes import ComposeError, Findings, Node
 from .request import CLUSTER, DOT_ENV, Request
 from .variables import find_references
@@ -70,10 +70,10 @@ def mask_stored_values(request: Request, findings: Findings) -> Iterator[None]:
     try:
         yield
     except ComposeError as error:
-        raise ComposeError(masked(str(error), find_confidential_values(request))) from None
+        raise ComposeError(mask_values(str(error), find_confidential_values(request))) from None
     finally:
         values = find_confidential_values(request)
-        findings.warnings[:] = [masked(text, values) for text in findings.warnings]
+        findings.warnings[:] = [mask_values(text, values) for text in findings.warnings]
 
 
 def _collect_sources(request: Request) -> dict[str, dict[str, str]]:

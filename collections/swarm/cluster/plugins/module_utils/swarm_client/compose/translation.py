@@ -8,10 +8,10 @@ from typing import Any
 
 from ..deploy.desired import Recipe, Step, VariableFacts
 from ..resources.service_values import image_name
-from ..resources.stack_variables import digest_of
+from ..resources.stack_variables import digest_variables
 from . import stored
-from .builds import Build, image_of, include_base_digests, translate_build
-from .folder_kinds import Recall, nothing_deployed
+from .builds import Build, choose_image_name, include_base_digests, translate_build
+from .folder_kinds import Recall, recall_nothing
 from .former_name import find_former_values
 from .keys import FILE
 from .labels import warn_about_replaced_labels
@@ -41,7 +41,7 @@ class Translation:
     builds: dict[str, Build]
 
 
-def translate(project: Project, recall: Recall = nothing_deployed) -> Translation:
+def translate_project(project: Project, recall: Recall = recall_nothing) -> Translation:
     """Translate a project. Raises ComposeError with all errors that it found."""
     with stored.mask_stored_values(project.request, project.findings):
         return _translate_unmasked_project(project, recall)
@@ -51,7 +51,7 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
     objects, findings, services = Objects(project), project.findings, project.document["services"]
     if not services:
         hint = f"; {', '.join(project.inactive)} need a profile" if project.inactive else ""
-        raise services.error(f"the file declares no services{hint}")
+        raise services.make_error(f"the file declares no services{hint}")
     if not project.name:
         raise ComposeError("cannot derive a stack name from the folder's name; set name in the compose file")
     _report_unsupported_keys(project)
@@ -65,7 +65,9 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
     for name, service in services.items():
         with findings.collect_errors():
             _check_name(name, service, project)
-            params = translate_service(name, service, image_of(name, service, project), name in jobs, objects, local)
+            params = translate_service(
+                name, service, choose_image_name(name, service, project), name in jobs, objects, local
+            )
             params["labels"].update(make_dependency_label(after[name]))
             warn_about_replaced_labels(service, params, objects)
             found[to_cluster_name(name)] = params
@@ -106,7 +108,7 @@ def _collect_variable_facts(project: Project) -> VariableFacts:
     uses = None if project.request.stack_file else Uses(project)
     return VariableFacts(
         has_stored=bool(project.request.stored),
-        digest=digest_of(project.request.stored),
+        digest=digest_variables(project.request.stored),
         confidential=stored.find_confidential_values(project.request),
         notes=list(project.notes),
         build_notes=stored.describe_build_arguments(project.document, project.request),
@@ -152,7 +154,7 @@ def _check_name(name: str, service: Node, project: Project) -> None:
 
 def _list_image_names(name: str, service: Node, project: Project) -> list[str]:
     """Return the names that a service's build gets."""
-    return [image_name(image_of(name, service, project)), *service["build"].get("tags", [])]
+    return [image_name(choose_image_name(name, service, project)), *service["build"].get("tags", [])]
 
 
 def _translate_builds(services: Node, objects: Objects) -> dict[str, Build]:
@@ -169,7 +171,9 @@ def _translate_builds(services: Node, objects: Objects) -> dict[str, Build]:
                 _list_image_names(name, service, objects.project),
             )
             if builds.setdefault(image, build).digest != build.digest:
-                raise service["image"].error(f"another service builds {image} differently; give them different names")
+                raise service["image"].make_error(
+                    f"another service builds {image} differently; give them different names"
+                )
             further.update(dict.fromkeys(map(image_name, tags), build))
     return include_base_digests(further | builds, services)
 

@@ -15,7 +15,7 @@ from operator import getitem
 from ..deploy.checks.spec_parts import FIELDS, REST, WHOLE
 from ..deploy.desired import Use
 from ..resources import inputs
-from .folder_kinds import is_file, is_inside, is_local, source_of
+from .folder_kinds import is_file, is_inside, is_local, resolve_mount_source
 from .nodes import Node
 from .order import to_cluster_name
 from .project import NAME_VARIABLE, Project
@@ -88,7 +88,7 @@ class Uses:
 
     def _add_local_mount(self, mount: Node, service: str) -> None:
         """Add a mounted file, or the files of a folder that are sent as configs."""
-        source, target = source_of(mount, self._project), mount.get("target")
+        source, target = resolve_mount_source(mount, self._project), mount.get("target")
         if is_file(mount, self._project):
             self._add_file(source, service, f"file {target}")
             self._add_choice(mount["source"], service, f"file {target}")

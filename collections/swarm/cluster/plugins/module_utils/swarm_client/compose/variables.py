@@ -128,7 +128,7 @@ def parse_raw_env_file(data: bytes, file: str, variables: Mapping[str, str]) -> 
     return found
 
 
-def env_file(
+def parse_env_file(
     data: bytes, file: str, variables: Mapping[str, str], findings: Findings, below: Mapping[str, str] | None = None
 ) -> dict[str, str]:
     """Parse an env file as Compose does, with quotes, comments and variables. Errors never quote a value.

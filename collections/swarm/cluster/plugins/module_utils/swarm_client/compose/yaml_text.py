@@ -95,10 +95,10 @@ class _Builder:
     def _build_node(self, event: Any, key: str, depth: int) -> Node:
         here = Node(None, self._file, event.start_mark.line + 1, key)
         if depth > DEEPEST:
-            raise replace(here, key="").error(f"the nesting is deeper than the limit of {DEEPEST} levels")
+            raise replace(here, key="").make_error(f"the nesting is deeper than the limit of {DEEPEST} levels")
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
-                raise here.error(f"*{event.anchor} needs an anchor &{event.anchor} that ends before it")
+                raise here.make_error(f"*{event.anchor} needs an anchor &{event.anchor} that ends before it")
             node, values, characters = self._anchors[event.anchor]
             self._count_size(here, values, characters)
             return node
@@ -114,14 +114,14 @@ class _Builder:
         self._characters += characters
         if self._values > MOST_VALUES or self._characters > MOST_CHARACTERS:
             limits = f"{MOST_VALUES:,} values or {MOST_CHARACTERS >> 20} MiB"
-            raise here.error(f"with its aliases expanded, the file exceeds the limit of {limits}")
+            raise here.make_error(f"with its aliases expanded, the file exceeds the limit of {limits}")
 
     def _build_content(self, event: Any, here: Node, depth: int) -> Node:
         tag = event.tag or ""
         if tag in (RESET, OVERRIDE):
             here = replace(here, tag=tag)
         elif tag not in ("", "!") and not tag.startswith(_STANDARD):
-            raise here.error(f"unknown tag {tag}; put the value in quotes, or use {RESET} or {OVERRIDE}")
+            raise here.make_error(f"unknown tag {tag}; put the value in quotes, or use {RESET} or {OVERRIDE}")
         if isinstance(event, yaml.ScalarEvent):
             typed = (not event.style and tag not in ("!", f"{_STANDARD}str")) or tag.endswith((":int", ":bool"))
             return replace(here, value=parse_scalar(event.value) if typed else event.value, text=event.value)
@@ -140,7 +140,7 @@ class _Builder:
         for event in self._read_collection_events():
             name = self._build_node(event, here.key, depth + 1)
             if isinstance(name.value, (dict, list)):
-                raise name.error("a key must be a name; put a value that starts with {{ in quotes")
+                raise name.make_error("a key must be a name; put a value that starts with {{ in quotes")
             value = replace(self._build_node(next(self._events), here.join_key(name.text), depth + 1), line=name.line)
             if name.text == "<<":
                 merged.update(_resolve_merge_key(value))
@@ -156,6 +156,6 @@ def _resolve_merge_key(value: Node) -> dict[str, Node]:
     entries: dict[str, Node] = {}
     for source in reversed(value.value if isinstance(value.value, list) else [value]):
         if not isinstance(source.value, dict):
-            raise value.error("only mappings can be merged")
+            raise value.make_error("only mappings can be merged")
         entries.update(source.value)
     return entries

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ..api.answers import Json
 from ..resources.blobs import Wanted
-from ..rules.words import listed
+from ..rules.words import join_names
 from .desired import ProjectFolder
 
 
@@ -132,11 +132,11 @@ class Plan:
 
     @property
     def services(self) -> dict[str, DeclareService]:
-        """The services that change, by their names in the file."""
+        """Return the services that change, by their names in the file."""
         return {change.short: change for change in self.changes if isinstance(change, DeclareService)}
 
 
 def describe_new_schema(jobs: list[str], services: list[str]) -> str:
     """Say that these services have an older version than the migrations that have run."""
-    fact = f"The migration in {listed(jobs)} is not undone"
-    return f"{fact}: the old version of {listed(services)} now runs on the new schema."
+    fact = f"The migration in {join_names(jobs)} is not undone"
+    return f"{fact}: the old version of {join_names(services)} now runs on the new schema."

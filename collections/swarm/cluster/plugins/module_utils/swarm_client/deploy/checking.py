@@ -7,25 +7,25 @@ import shlex
 from collections.abc import Callable
 
 from ..api.answers import Json
-from ..api.caller import key_of
+from ..api.caller import read_access_key
 from ..api.client import Client
 from ..api.errors import ApiError
 from ..api.failover import write_once
-from ..resources.routes import route_list
+from ..resources.routes import read_routes
 from ..resources.stack import NAMESPACE
 from ..rules.grants import advise_grant, is_about_access, read_advised_grant
 from ..rules.label_rules import IGNORED
 from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove, Revive
 from .desired import Desired
-from .plan.objects import describe_missing, missing_externals
+from .plan.objects import describe_missing, find_missing_externals
 from .state import State
 
 
-def refusals_of(client: Client, plan: Plan, at: Callable[[str, str, str], str]) -> list[str]:
-    """What the cluster or its engines would refuse, worded by `Desired.at`. Older agents cannot tell.
+def find_cluster_refusals(client: Client, plan: Plan, at: Callable[[str, str, str], str]) -> list[str]:
+    """Return what the cluster or its engines would reject, formatted by `at`. Older agents return nothing.
 
-    Adds the cluster's warnings to the plan. Their words are those of the real change, so a frontend shows each once."""
-    asked = [(change, proposal) for change in plan.changes if (proposal := _proposal(change))]
+    Adds the cluster's warnings to the plan. The real change gives the same texts, so a frontend shows each once."""
+    asked = [(change, proposal) for change in plan.changes if (proposal := _make_proposal(change))]
     request = {"Changes": [proposal for _change, proposal in asked]}
     try:
         found = write_once(lambda: client.post("/swarm-agent/v1/validate", request, warnings="1")) if asked else []
@@ -38,7 +38,7 @@ def refusals_of(client: Client, plan: Plan, at: Callable[[str, str, str], str]) 
     refused = [(asked[it["Change"]][0], it["Part"], it["Message"]) for it in found if not it.get("Warning")]
     objects = [f"{it.place}: {text}" for it, _part, text in refused if isinstance(it, CreateNetwork | CreateBlob)]
     objects += [f"{it.kind} {it.name}: {text}" for it, _part, text in refused if isinstance(it, Revive)]
-    # A refused object is missing for its services, which is no news.
+    # The services of a rejected object would only report that it is missing.
     services = [at(it.short, part, text) for it, part, text in refused if isinstance(it, DeclareService)]
     return [*objects, *filter(is_about_access, services)] if objects else services
 
@@ -46,7 +46,7 @@ def refusals_of(client: Client, plan: Plan, at: Callable[[str, str, str], str]) 
 def advise_one_grant(client: Client, refusals: list[str]) -> list[str]:
     """Return the lines with one command that grants all that these refusals name; none if they name no grant."""
     entries = dict.fromkeys(filter(None, map(read_advised_grant, refusals)))
-    if not entries or not (key := key_of(client)):
+    if not entries or not (key := read_access_key(client)):
         return []
     options = " ".join(f"--allow {shlex.quote(entry)}" for entry in entries)
     return [
@@ -66,32 +66,33 @@ def find_contested_names(client: Client, stack: str, plan: Plan) -> frozenset[tu
     return frozenset((it.kind, it.name) for it in contested)
 
 
-def hidden_externals(client: Client, desired: Desired, state: State, plan: Plan) -> list[str]:
+def find_hidden_externals(client: Client, desired: Desired, state: State, plan: Plan) -> list[str]:
     """Return a refusal for each external object that the access key may not see, and remove the plan's claim that
     the object is missing."""
-    missing = list(missing_externals(desired, state))
-    if not missing or not state.manager or not (key := key_of(client)):
+    missing = list(find_missing_externals(desired, state))
+    if not missing or not state.manager or not (key := read_access_key(client)):
         return []
     hidden = [(place, kind, name) for place, kind, name in missing if f"{kind}={name}" not in key["Allow"]]
     claims = {describe_missing(*entry) for entry in hidden}
     plan.refusals[:] = [text for text in plan.refusals if text not in claims]
     return [
-        f"{place}: {kind} {name} is not of stack {desired.name}, or does not exist. To get a {kind} of this stack, "
+        f"{place}: {kind} {name} does not belong to stack {desired.name}, or does not exist. "
+        f"To get a {kind} of this stack, "
         f"define it without `external` and `name`. {advise_grant(f'{kind}={name}')}"
         for place, kind, name in hidden
     ]
 
 
-def route_warnings(client: Client, plan: Plan, unchanged: set[str]) -> list[str]:
-    """What a deployment would report at its end about the routes of these services. A change may cure problems."""
+def read_route_warnings(client: Client, plan: Plan, unchanged: set[str]) -> list[str]:
+    """Return the warnings about these services' routes. Problems count only if the plan has no change to fix them."""
     urls: dict[str, str] = {}
-    for route in (it for it in route_list(client)["Routes"] if it["ServiceName"] in unchanged):
+    for route in (it for it in read_routes(client)["Routes"] if it["ServiceName"] in unchanged):
         for text in (*(() if plan.changes else route["Problems"]), *route["Warnings"]):
             urls.setdefault(text, f"https://{route['Host']}{route['Path'] or '/'}")
     return [f"{url}: {text}" for text, url in urls.items()]
 
 
-def _proposal(change: Change) -> Json | None:
+def _make_proposal(change: Change) -> Json | None:
     match change:
         case CreateNetwork():
             return {"Network": change.request}

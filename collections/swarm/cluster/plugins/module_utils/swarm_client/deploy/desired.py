@@ -14,11 +14,11 @@ COMPOSE_LABEL = "swarm.task.compose"
 RUN_OF, RUN_STACK = "swarm.run.of", "swarm.run.stack"
 """The labels of a job that runs one command for a service."""
 EMPTY = b'{{""}}'
-"""The content of an empty secret or config. The cluster refuses no bytes, but a template can give nothing."""
+"""The content of an empty secret or config. The cluster rejects empty data, but a template can render it."""
 LOCAL = "local"
 """The builder that is the user's machine."""
 BRACES = '{{"{{"}}'
-"""How a template says {{."""
+"""A literal {{ in a template."""
 ALLOW_EMPTY = "--allow-empty (allow_empty in Ansible)"
 ALLOW_LOCAL = "--allow-local (allow_local in Ansible)"
 STAND_IN_HEADER = "# Written by swarm from the stored variables."
@@ -77,7 +77,7 @@ class ProjectFolder(TypedDict):
     labelled: bool
     has_files: bool  # on the user's machine
     place: str
-    digest: str  # of the files that travel
+    digest: str  # of the files that are sent
     listing: dict[str, str]  # of a merged folder: those files, as the agents compare them
     behind: list[str]  # of a merged folder: the paths in it that git ignores
     apart: list[str]  # of a folder with a volume: the files in it that a service mounts by themselves
@@ -175,16 +175,16 @@ class Desired:
     named: list[str] = field(default_factory=list)  # the only services that may change; see selection.py
     whole: Desired | None = field(default=None, repr=False)  # the project, if this is only a part of it
 
-    def full(self, short: str) -> str:
-        """A service's name in the cluster."""
+    def to_full_name(self, short: str) -> str:
+        """Return a service's name in the cluster."""
         return f"{self.name}_{short}"
 
-    def blobs(self, kind: str) -> dict[str, Json]:
-        """The entries of the kind "secret" or "config"."""
+    def get_blobs(self, kind: str) -> dict[str, Json]:
+        """Return the entries of the kind "secret" or "config"."""
         return self.secrets if kind == "secret" else self.configs
 
-    def at(self, short: str, part: str, text: str) -> str:
-        """A message that begins with the line of a service's field."""
+    def prefix_place(self, short: str, part: str, text: str) -> str:
+        """Return the message with the file and line of a service's field in front."""
         places = self.steps[short]["places"]
         return f"{places.get(part) or places['']}: {text}"
 
@@ -206,11 +206,11 @@ class Options:
     timeout: int = 300
     lenient: bool = False
     take_over: bool = False  # the stack may be another project's
-    allow_empty: bool = False  # nothing may replace something
+    allow_empty: bool = False  # empty files, values or volumes may replace deployed ones
     allow_older: bool = False  # the commit need not contain the one that runs
     allow_local: bool = False  # this checkout's own files and values may replace those of another
     allow_database_change: bool = False  # PostgreSQL may get another version's data, or none
-    drop_writes: bool = False  # what tasks have written to their content may go
+    drop_writes: bool = False  # what tasks have written to their content may be deleted
     keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
     keep_project: Sequence[str] = ()
     origin: Json = field(default_factory=dict)  # from swarm_client/project/origin.py

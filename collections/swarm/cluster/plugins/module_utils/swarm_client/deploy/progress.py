@@ -45,14 +45,14 @@ class Status:
 
 
 def is_finite(service: Json) -> bool:
-    """Whether the service's tasks may end without being replaced."""
+    """Return whether the service's tasks may end without being replaced."""
     condition = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") or "any"
     attempts = read(service, "Spec.TaskTemplate.RestartPolicy.MaxAttempts")
     return bool(mode_of(service["Spec"]).endswith("-job") or condition != "any" or attempts)
 
 
-def serves(service: Json) -> bool:
-    """Whether clients expect the service to answer."""
+def is_server(service: Json) -> bool:
+    """Return whether clients expect the service to answer."""
     is_public = read(service, "Spec.EndpointSpec.Ports") or HOST_LABEL in labels_of(service)
     return bool(is_public) and not mode_of(service["Spec"]).endswith("-job")
 
@@ -78,15 +78,15 @@ def read_grace_seconds(template: Json, default: float = 0.0) -> float:
 
 
 def runs_once(service: Json) -> bool:
-    """Whether exit code 0 means that its work is done, and not that a server has stopped."""
+    """Return whether exit code 0 means that its work is done, and not that a server has stopped."""
     is_final = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") == "none"
     return mode_of(service["Spec"]).endswith("-job") or (
-        is_final and not serves(service) and not _has_health_check(service)
+        is_final and not is_server(service) and not _has_health_check(service)
     )
 
 
 def is_early(task: Json) -> bool:
-    """Whether a task's container runs and waits for its health check."""
+    """Return whether a task's container runs and waits for its health check."""
     is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
     return is_starting and bool(read(task, "Status.ContainerStatus.PID"))
 
@@ -102,12 +102,12 @@ def is_stopping(task: Json) -> bool:
 
 
 def is_rolled_back(service: Json) -> bool:
-    """Whether the service has its previous spec again."""
+    """Return whether the service has its previous spec again."""
     return str(read(service, "UpdateStatus.State")).startswith("rollback")
 
 
-def ended_slots(service: Json, tasks: list[Json]) -> list[str]:
-    """For a finite service, the last state in each slot whose tasks have all ended."""
+def list_ended_slots(service: Json, tasks: list[Json]) -> list[str]:
+    """Return the last state in each slot of a finite service whose tasks have all ended."""
     slots: dict[object, list[str]] = {}
     is_global = mode_of(service["Spec"]).startswith("global")
     for task in sorted(current_run(service, tasks), key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])):
@@ -121,9 +121,9 @@ def ended_slots(service: Json, tasks: list[Json]) -> list[str]:
     return ended if is_finite(service) and counts else []
 
 
-def outcome(service: Json, tasks: list[Json]) -> str:
+def judge_outcome(service: Json, tasks: list[Json]) -> str:
     """Return READY or FAILED if all tasks of a finite service have ended, and "" otherwise."""
-    ended = ended_slots(service, tasks)
+    ended = list_ended_slots(service, tasks)
     if not ended or any(task["Status"]["State"] not in ENDED for task in current_run(service, tasks)):
         return ""
     return READY if set(ended) == {"complete"} else FAILED
@@ -146,7 +146,7 @@ class Watch:
     _ended: dict[str, Any] = field(default_factory=dict)
     _stability: rollout.Stability = field(default_factory=rollout.Stability)
 
-    def status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
+    def compute_status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
         """Return the status. `tasks` are those with the service's newest spec."""
         if CRON_LABEL in labels_of(service):
             return Status(READY, "scheduled")
@@ -185,28 +185,30 @@ class Watch:
     def _judge_tasks(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
         if not self.changed and read(service, "UpdateStatus.State") == "rollback_completed":
             service = {**service, "UpdateStatus": {}}  # the file describes what the rollback restored
-        verdict, ended = rollout.evaluate(service, tasks, nodes), outcome(service, tasks)
+        verdict, ended = rollout.evaluate(service, tasks, nodes), judge_outcome(service, tasks)
         is_job = mode_of(service["Spec"]).endswith("-job")
-        state, text = self._job(verdict, ended, now) if is_job else self._service(service, tasks, verdict, ended, now)
-        reason = _reason(service, current_run(service, tasks), self.earlier) if state == WORKING else ""
+        state, text = (
+            self._judge_job(verdict, ended, now) if is_job else self._judge_service(service, tasks, verdict, ended, now)
+        )
+        reason = _describe_wait(service, current_run(service, tasks), self.earlier) if state == WORKING else ""
         started = state == WORKING and not is_rolled_back(service) and any(map(is_early, tasks))
         done = verdict.desired if state == ended == READY else verdict.running
         return Status(state, f"{text}: {reason}" if reason else text, done, verdict.desired, started)
 
-    def _job(self, verdict: rollout.Verdict, ended: str, now: float) -> tuple[str, str]:
+    def _judge_job(self, verdict: rollout.Verdict, ended: str, now: float) -> tuple[str, str]:
         if verdict.kind == rollout.DONE:
             return READY, "completed"
         if self._stability.measure(ended, now) >= GIVEN_UP and ended == FAILED:
             return FAILED, "the job failed"
         return WORKING, f"{verdict.running}/{verdict.desired} completed"
 
-    def _service(
+    def _judge_service(
         self, service: Json, tasks: list[Json], verdict: rollout.Verdict, ended: str, now: float
     ) -> tuple[str, str]:
         update = read(service, "UpdateStatus.State") or ""
         counts = f"{verdict.running}/{verdict.desired} running"
         lasted = self._stability.measure((verdict.kind, verdict.marker, ended), now)
-        if ended == READY and not is_rolled_back(service) and not serves(service):
+        if ended == READY and not is_rolled_back(service) and not is_server(service):
             return READY, "exited with code 0"
         if verdict.kind == rollout.FAILED:
             return FAILED, rollout.ENDED_BADLY[update]
@@ -216,11 +218,11 @@ class Watch:
             return FAILED, "its tasks failed, and its restart policy allows no further attempt"
         if ended == READY and lasted >= GIVEN_UP:
             return FAILED, "it exited with code 0, so nothing answers on its ports"
-        if problem := self._keeps_ending(tasks):
+        if problem := self._describe_crash_loop(tasks):
             return FAILED, problem
         standby = [task for task in tasks if task.get("Standby") and task["ID"] in verdict.marker]
         if update == "updating" and standby:
-            return WORKING, f"{verdict.running}/{verdict.desired} started, {len(standby)} without visitors"
+            return WORKING, f"{verdict.running}/{verdict.desired} started, {len(standby)} without traffic"
         # It takes two polls: after a rollback between the requests of one, the old tasks pass for the newest.
         if update == "updating" and 0 < verdict.running == verdict.desired and lasted:
             healthy = f"serves, {verdict.running}/{verdict.desired} healthy"
@@ -247,7 +249,7 @@ class Watch:
         is_new = self.changed if self.proven is None else not self.proven.issuperset(verdict.marker)
         return read_watch_seconds(service) if is_new else 0.0
 
-    def _keeps_ending(self, tasks: list[Json]) -> str:
+    def _describe_crash_loop(self, tasks: list[Json]) -> str:
         ended = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected", "complete")]
         self._ended.update({task["ID"]: task.get("Slot") or task.get("NodeID") for task in ended})
         slots = Counter(slot for task, slot in self._ended.items() if task not in self.earlier)
@@ -258,23 +260,23 @@ class Watch:
         return f"its task failed {ATTEMPTS} times"
 
 
-def ended_ids(tasks: list[Json]) -> frozenset[str]:
+def collect_ended_ids(tasks: list[Json]) -> frozenset[str]:
     """Return the ids of the tasks that have ended."""
     return frozenset(task["ID"] for task in tasks if task["Status"]["State"] in ENDED)
 
 
 def has_exited(tasks: list[Json]) -> bool:
-    """Whether one of the tasks has ended by itself."""
+    """Return whether one of the tasks has ended by itself."""
     return any(task["Status"]["State"] in ("failed", "complete") for task in tasks)
 
 
-def settled_ids(tasks: list[Json], now: str) -> frozenset[str]:
+def collect_settled_ids(tasks: list[Json], now: str) -> frozenset[str]:
     """Return the ids of the tasks whose state is old. `now` is the cluster's time, because the user's may differ."""
     limit = (datetime.fromisoformat(now[:19]) - SETTLED).isoformat()
     return frozenset(task["ID"] for task in tasks if (task["Status"].get("Timestamp") or now) < limit)
 
 
-def _reason(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
+def _describe_wait(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
     """Say what the newest task that is not running does or waits for."""
     message = read(service, "UpdateStatus.Message") or ""
     if "waiting for" in message:

@@ -19,71 +19,82 @@ from .checks.ownership import is_declared
 from .data import folder_reading
 from .data.backup_plans import BEFORE
 from .data.kept_folders import may_have_data
-from .data.project_folders import path_of
+from .data.project_folders import parse_folder_path
 from .data.storage import User
 from .desired import LOCAL, Desired, Options
 from .image import lost, platforms
-from .image.images import BuiltImages, declared_folders, for_each, images_in, list_image_hosts, reference_to
-from .state import LEVEL, Image, State, mounts_in, of_stack, repository_of
+from .image.images import (
+    BuiltImages,
+    choose_reference,
+    collect_images,
+    list_declared_folders,
+    list_image_hosts,
+    query_each,
+)
+from .state import LEVEL, Image, State, list_mounts, make_stack_filter, name_repository
 
 
 def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bool = False) -> dict[str, str]:
-    """The kind of each folder that the stack has deployed, by path. The translation of its files depends on them."""
+    """Return the kind of each folder that the stack has deployed, by path.
+
+    The translation of its files depends on them."""
     access = Access(client, lenient, 0)
     state = read_stack(access, stack)
-    if any(path_of(stack, volume["Name"]) and not volume["Services"] for volume in state.volumes):
-        state = with_departed(access, replace(state, history=history.read_history(client, stack, state.level)))
-    return folder_reading.recall(client, state, read_only)
+    if any(parse_folder_path(stack, volume["Name"]) and not volume["Services"] for volume in state.volumes):
+        state = add_departed_services(access, replace(state, history=history.read_history(client, stack, state.level)))
+    return folder_reading.read_folder_kinds(client, state, read_only)
 
 
 def read_stack(access: Access, stack: str) -> State:
-    """The part of the state that does not depend on the files."""
+    """Return the part of the state that does not depend on the files."""
     cluster = access.ask("/swarm")
     if cluster is None:
         return State(stack)
-    level = volumes.level_of(access.client)
-    managed = volumes.managed_volumes(access.client) if level >= volumes.LEVEL else []
+    level = volumes.read_feature_level(access.client)
+    managed = volumes.list_managed_volumes(access.client) if level >= volumes.LEVEL else []
     return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed)
 
 
 def read_state(access: Access, services: Services, built: BuiltImages, desired: Desired, options: Options) -> State:
-    """Raises ClientError."""
+    """Read everything that the project's plan depends on. Raises ClientError."""
     state = read_stack(access, desired.name)
     manager = read(access.ask("/info", {}), "Swarm.NodeID") or ""
-    built.look_up(images_in(state.services.values(), "Spec"), partial(platforms.suits_option, desired, state))
+    built.look_up(collect_images(state.services.values(), "Spec"), partial(platforms.suits_option, desired, state))
     state = replace(
         state,
         manager=manager,
         nodes=access.ask("/nodes", []),
-        tasks=access.ask("/tasks", [], filters=of_stack(desired.name)),
-        networks=_networks(access, desired, options),
-        blobs={kind: _blobs(access, kind, desired) for kind in KINDS},
+        tasks=access.ask("/tasks", [], filters=make_stack_filter(desired.name)),
+        networks=_read_networks(access, desired, options),
+        blobs={kind: _read_blobs(access, kind, desired) for kind in KINDS},
         built=dict(built.found),
         history=history.read_history(access.client, desired.name, state.level if manager else 0),
     )
-    state = _with_builder(access, desired, state, options)
-    if not all(map(state.service, desired.services)):
-        state = with_departed(access, state)
+    state = _add_builder(access, desired, state, options)
+    if not all(map(state.find_service, desired.services)):
+        state = add_departed_services(access, state)
     state = replace(state, imageless=lost.find_imageless(access.client, desired, state))
-    images = {short: _image(services, desired, short, state, options) for short in desired.services}
+    images = {short: _resolve_image(services, desired, short, state, options) for short in desired.services}
     if not state.manager or state.level < LEVEL:
         return replace(state, images=images)
     asking = [short for short, given in desired.services.items() if not desired.stack_file and may_have_data(given)]
-    declared = _folders_of_builds(desired, state, images)
+    declared = _list_build_folders(desired, state, images)
     references = {images[it].reference for it in asking} - {"", *declared}
-    image_hosts = for_each(lambda it: list_image_hosts(services.client_for(it), it), references)
-    declared |= {reference: declared_folders(hosts) for reference, hosts in image_hosts.items()}
+    image_hosts = query_each(lambda it: list_image_hosts(services.client_for(it), it), references)
+    declared |= {reference: list_declared_folders(hosts) for reference, hosts in image_hosts.items()}
     for short in asking:
         folders = declared.get(images[short].reference)
         images[short] = replace(images[short], folders=folders, is_unread=folders is None)
-    hosts, stacks = _volume_hosts(access, desired, state), _volume_stacks(access, desired, state)
-    state = replace(state, image_hosts=image_hosts, unmanaged_data=_unmanaged_data(access, desired, state))
+    hosts, stacks = _read_volume_hosts(access, desired, state), _read_volume_stacks(access, desired, state)
+    state = replace(state, image_hosts=image_hosts, unmanaged_data=_find_unmanaged_data(access, desired, state))
     files, written = folder_reading.read_folders(access.client, desired, state)
     return replace(state, images=images, volume_hosts=hosts, volume_stacks=stacks, volume_files=files, written=written)
 
 
-def _folders_of_builds(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:
-    """The VOLUMEs of the builds that the engine has described, by reference. Busy hosts may not answer about them."""
+def _list_build_folders(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:
+    """Return the VOLUMEs of the builds that the engine has described, by reference.
+
+    Busy hosts may not answer about them."""
     found: dict[str, list[str] | None] = {}
     for short, image in images.items():
         built = state.built.get(desired.steps[short]["build"] or "", {})
@@ -92,71 +103,71 @@ def _folders_of_builds(desired: Desired, state: State, images: dict[str, Image])
     return found
 
 
-def _with_builder(access: Access, desired: Desired, state: State, options: Options) -> State:
-    """The state with its builder, if an image is to be built."""
+def _add_builder(access: Access, desired: Desired, state: State, options: Options) -> State:
+    """Return the state with its builder, if an image is to be built."""
     if all(digest in state.built or it["folder"] or "taken" in it for digest, it in desired.builds.items()):
         return state
     if options.builder == LOCAL:
-        return replace(state, build_platform=platforms.parsed(options.local_platform()))
+        return replace(state, build_platform=platforms.parse_platform(options.local_platform()))
     if options.builder_socket:
         node = access.client.get(f"/nodes/{options.builder}")
     else:  # in check mode, a chosen host may not exist yet
         node = next((it for it in state.nodes if it["ID"] == state.manager and not options.builder), {})
-    return replace(state, build_node=node, build_platform=platforms.of_node(node))
+    return replace(state, build_node=node, build_platform=platforms.read_node_platform(node))
 
 
-def with_departed(access: Access, state: State) -> State:
-    """The state with the services that have gone since the last kept deployment."""
+def add_departed_services(access: Access, state: State) -> State:
+    """Return the state with the services that have gone since the last kept deployment."""
     kept = [it for it in state.history if it["Kept"]]
-    former = history.services_in(access.client, kept[-1]) if kept else {}
+    former = history.read_deployed_services(access.client, kept[-1]) if kept else {}
     return replace(state, departed={name: former[name] for name in sorted(former.keys() - state.services.keys())})
 
 
-def _networks(access: Access, desired: Desired, options: Options) -> dict[str, Json]:
-    own = access.ask("/networks", [], filters=of_stack(desired.name)) if options.prune else []
+def _read_networks(access: Access, desired: Desired, options: Options) -> dict[str, Json]:
+    own = access.ask("/networks", [], filters=make_stack_filter(desired.name)) if options.prune else []
     names = {entry["name"] for given in desired.services.values() for entry in given["networks"]}
     named = {name: network for name in sorted(names) if (network := networks.find(access, name))}
     return {**{network["Name"]: network for network in own}, **named}
 
 
-def _blobs(access: Access, kind: str, desired: Desired) -> dict[str, Json]:
-    found = access.ask(f"/{kind}s", [], filters=of_stack(desired.name))
+def _read_blobs(access: Access, kind: str, desired: Desired) -> dict[str, Json]:
+    found = access.ask(f"/{kind}s", [], filters=make_stack_filter(desired.name))
     own = f"{desired.name}_"  # the filter matches prefixes
-    if names := {own if it["name"].startswith(own) else it["name"]: True for it in desired.blobs(kind).values()}:
+    if names := {own if it["name"].startswith(own) else it["name"]: True for it in desired.get_blobs(kind).values()}:
         found += access.ask(f"/{kind}s", [], filters={"name": names})
     return {item["Spec"]["Name"]: item for item in found}
 
 
-def _volume_hosts(access: Access, desired: Desired, state: State) -> dict[str, list[Json]]:
+def _read_volume_hosts(access: Access, desired: Desired, state: State) -> dict[str, list[Json]]:
     names = {name for step in desired.steps.values() for name in step["external"]}
     names.update(it["source"] for given in desired.services.values() for it in given["mounts"] if "driver_config" in it)
-    deployed = (mount for service in state.services.values() for mount in mounts_in(service["Spec"]))
+    deployed = (mount for service in state.services.values() for mount in list_mounts(service["Spec"]))
     names.update(mount.get("Source", "") for mount in deployed if read(mount, "VolumeOptions.DriverConfig"))
-    return _hosts_of(access, names)
+    return _locate_volumes(access, names)
 
 
-def _volume_stacks(access: Access, desired: Desired, state: State) -> dict[str, str]:
-    """Only the engines know the stack of an unmanaged volume that no service mounts."""
+def _read_volume_stacks(access: Access, desired: Desired, state: State) -> dict[str, str]:
+    """Return the stack of each unmanaged volume with a fixed name. If no service mounts it, only engines know that."""
     declared = {it["source"] for given in desired.services.values() for it in given["mounts"] if is_declared(it)}
     fixed = {name for name in declared if not name.startswith((f"{desired.name}_", f"{desired.name}."))}
     found = {}
-    for name, hosts in _hosts_of(access, fixed - {volume["Name"] for volume in state.volumes}).items():
+    for name, hosts in _locate_volumes(access, fixed - {volume["Name"] for volume in state.volumes}).items():
         if stacks := {labels_of(host["Volume"]).get(NAMESPACE, "") for host in hosts if "Volume" in host} - {""}:
             found[name] = desired.name if desired.name in stacks else min(stacks)
     return found
 
 
-def _unmanaged_data(access: Access, desired: Desired, state: State) -> frozenset[str]:
-    """A first deployment may find data, as from `docker compose up`."""
+def _find_unmanaged_data(access: Access, desired: Desired, state: State) -> frozenset[str]:
+    """Return the volumes to back up that exist but are not managed, such as those of `docker compose up`."""
     names: set[str] = set()
     for short, given in desired.services.items():
         if not desired.stack_file and BEFORE in given["labels"]:
-            names |= User.of(short, desired.full(short), given, desired.steps[short]).names
-    found = _hosts_of(access, names - {volume["Name"] for volume in state.volumes})
+            names |= User.from_service(short, desired.to_full_name(short), given, desired.steps[short]).names
+    found = _locate_volumes(access, names - {volume["Name"] for volume in state.volumes})
     return frozenset(name for name, hosts in found.items() if any("Volume" in host for host in hosts))
 
 
-def _hosts_of(access: Access, names: set[str]) -> dict[str, list[Json]]:
+def _locate_volumes(access: Access, names: set[str]) -> dict[str, list[Json]]:
     found = {}
     for name in sorted(names):
         try:
@@ -167,14 +178,14 @@ def _hosts_of(access: Access, names: set[str]) -> dict[str, list[Json]]:
     return found
 
 
-def _image(services: Services, desired: Desired, short: str, state: State, options: Options) -> Image:
-    given, step, current = desired.services[short], desired.steps[short], state.spec(short)
+def _resolve_image(services: Services, desired: Desired, short: str, state: State, options: Options) -> Image:
+    given, step, current = desired.services[short], desired.steps[short], state.find_spec(short)
     declared, old = given["image"], read(current, IMAGE) or ""
     if step["build"]:
         built = state.built.get(step["build"]) or {}
-        own = f"{repository_of(desired.name)}:{step['build']}"
-        reference = reference_to(own, declared, built["Id"], old, options) if built else ""
-        return Image(reference, platforms.of_build(step["build"], desired, state))
+        own = f"{name_repository(desired.name)}:{step['build']}"
+        reference = choose_reference(own, declared, built["Id"], old, options) if built else ""
+        return Image(reference, platforms.find_build_platforms(step["build"], desired, state))
     is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
     pin = patch.Plan({"Labels": labels_of(current or {})}, after={} if is_same else {"image": declared})
     write(pin.wanted, IMAGE, old if is_same else declared)

@@ -13,15 +13,15 @@ from ..resources import history, repositories
 from ..resources.service import Services
 from ..rules.grants import is_about_access, read_advised_grant
 from .changes import Plan
-from .checking import advise_one_grant, hidden_externals, refusals_of
+from .checking import advise_one_grant, find_cluster_refusals, find_hidden_externals
 from .checks import ancestry, databases, former_name, machine, mounted_env, neighbours, variables
 from .data import new_volumes
 from .data.outer_folders import review_outer_folders
 from .desired import Desired, Options
 from .image import lost, platforms
 from .plan import selection
-from .plan.planning import labels_above_level
-from .rollout.fetching import NewImages, closed_to_key, find_failed_pulls, review_taken
+from .plan.planning import check_label_levels
+from .rollout.fetching import NewImages, find_failed_pulls, find_forbidden_images, review_taken_images
 from .state import State
 
 
@@ -42,22 +42,22 @@ Check = Callable[[Review], Iterable[str]]
 
 
 def _uses_key(review: Review) -> bool:
-    return bool(review.state.manager and review.state.level >= caller.LEVEL and caller.key_of(review.client))
+    return bool(review.state.manager and review.state.level >= caller.LEVEL and caller.read_access_key(review.client))
 
 
-def _of_neighbours(review: Review) -> list[str]:
-    neighbours.review(review.desired, review.state, review.options, review.plan)
+def _check_neighbours(review: Review) -> list[str]:
+    neighbours.review_neighbours(review.desired, review.state, review.options, review.plan)
     review_outer_folders(review.desired, review.state, review.plan)
-    if (unseen := neighbours.unseen(review.desired, review.state, review.plan)) and _uses_key(review):
+    if (unseen := neighbours.describe_unchecked_paths(review.desired, review.state, review.plan)) and _uses_key(review):
         review.plan.warnings += unseen
     return []  # it adds them to the plan
 
 
-def _of_the_cluster(review: Review) -> list[str]:
+def _ask_cluster(review: Review) -> list[str]:
     desired, state, plan = review.desired, review.state, review.plan
-    refusals = refusals_of(review.client, plan, desired.at) if state.manager else []
+    refusals = find_cluster_refusals(review.client, plan, desired.prefix_place) if state.manager else []
     if not refusals or any("is not known" in text for text in refusals):  # an older agent's words
-        refusals = labels_above_level(desired, state, plan) or refusals
+        refusals = check_label_levels(desired, state, plan) or refusals
     if refusals and desired.stack_file and not review.options.lenient and not _uses_key(review):
         plan.warnings += refusals  # the real request decides: it accepts a service whose tasks cannot start
         return []
@@ -68,7 +68,7 @@ def _check_databases(review: Review) -> list[str]:
     if review.desired.stack_file or not review.state.manager:
         return []
     found = databases.find_refusals(review.services, review.state, review.plan, review.options.allow_database_change)
-    return [review.desired.at(short, "Image", text) for short, text in found]
+    return [review.desired.prefix_place(short, "Image", text) for short, text in found]
 
 
 def _find_further_needs(review: Review, refusals: list[str]) -> list[str]:
@@ -76,40 +76,40 @@ def _find_further_needs(review: Review, refusals: list[str]) -> list[str]:
     incomplete plan would mislead."""
     named = set(map(read_advised_grant, refusals)) - {""}
     try:
-        found = refusals_of(review.client, Plan(review.plan.changes), review.desired.at)
+        found = find_cluster_refusals(review.client, Plan(review.plan.changes), review.desired.prefix_place)
     except ClientError:  # the first refusals matter
         return []
     return [text for text in found if is_about_access(text) and read_advised_grant(text) not in named]
 
 
 CHECKS: list[Check] = [
-    _of_neighbours,
-    lambda it: selection.refusals(it.desired, it.state, it.plan),
-    lambda it: [] if it.options.lenient else hidden_externals(it.client, it.desired, it.state, it.plan),
-    lambda it: former_name.refusals(it.desired, it.state, it.plan),
-    lambda it: review_taken(it.desired, it.plan),
+    _check_neighbours,
+    lambda it: selection.find_refusals(it.desired, it.state, it.plan),
+    lambda it: [] if it.options.lenient else find_hidden_externals(it.client, it.desired, it.state, it.plan),
+    lambda it: former_name.find_refusals(it.desired, it.state, it.plan),
+    lambda it: review_taken_images(it.desired, it.plan),
     lambda it: find_failed_pulls(it.services, it.desired, it.state, it.options),
-    lambda it: closed_to_key(it.services, it.desired, it.state, it.options),
+    lambda it: find_forbidden_images(it.services, it.desired, it.state, it.options),
 ]
 """All of them run, and their refusals hold in check mode too."""
 
 LOSS_CHECKS: list[Check] = [
     _check_databases,
-    lambda it: ancestry.refusals(it.desired, it.state, it.options, it.plan),
-    lambda it: variables.review(it.desired, it.state, it.options, it.plan),
+    lambda it: ancestry.find_refusals(it.desired, it.state, it.options, it.plan),
+    lambda it: variables.review_variables(it.desired, it.state, it.options, it.plan),
     lambda it: mounted_env.find_refusals(it.desired, it.state, it.options, it.plan),
     lambda it: machine.find_refusals(
-        it.desired, it.state, it.options, it.plan, partial(history.services_in, it.client)
+        it.desired, it.state, it.options, it.plan, partial(history.read_deployed_services, it.client)
     ),
 ]
 """The same for checks that only ask for consent. The plan is complete, so the cluster's checks still run."""
 
 CLUSTER_CHECKS: list[Check] = [
-    _of_the_cluster,
-    lambda it: new_volumes.refusals(it.desired, it.state, it.plan),
-    lambda it: platforms.review(it.desired, it.state, it.options, it.plan),
+    _ask_cluster,
+    lambda it: new_volumes.find_refusals(it.desired, it.state, it.plan),
+    lambda it: platforms.review_platforms(it.desired, it.state, it.options, it.plan),
     lambda it: lost.find_refusals(it.services, it.desired, it.state, it.plan),
-    lambda it: NewImages(it.services, it.desired, it.state, it.plan).refusals(),
+    lambda it: NewImages(it.services, it.desired, it.state, it.plan).find_refusals(),
 ]
 """Each runs only if nothing else is refused yet. In check mode they warn: earlier tasks may remove the causes."""
 
@@ -131,8 +131,8 @@ def check_plan(review: Review, warnings: list[str]) -> None:
     for check in CLUSTER_CHECKS:
         refusals = refusals or list(check(review))
     values = desired.variables.get("confidential", {})
-    refusals = [text if text in plain else variables.masked(text, values) for text in (*plan.refusals, *refusals)]
-    warnings += [variables.masked(text, values) for text in plan.warnings]
+    refusals = [text if text in plain else variables.mask_values(text, values) for text in (*plan.refusals, *refusals)]
+    warnings += [variables.mask_values(text, values) for text in plan.warnings]
     if options.lenient and not plan.refusals:
         warnings += [f"the cluster would refuse this now: {text}" for text in refusals]
     elif refusals:
@@ -141,6 +141,6 @@ def check_plan(review: Review, warnings: list[str]) -> None:
 
 
 def _drop_image_warnings(services: Services, refusals: list[str], warnings: list[str]) -> None:
-    """No host will run an image that is refused. A hint about credentials stays."""
+    """Remove the warnings about rejected images, which no host will run. Keep hints about credentials."""
     obsolete = dict(pair for image, pair in services.unresolved.items() if any(image in text for text in refusals))
     warnings[:] = filter(None, [obsolete.get(text, text) for text in warnings])

@@ -20,31 +20,31 @@ from ..api.polling import poll
 from ..api.reading import Access
 from ..api.waits import Tell, explain_wait, tell_nobody
 from ..resources import history, logs, repositories, volumes
-from ..resources.routes import HOST_LABEL, route_list
+from ..resources.routes import HOST_LABEL, read_routes
 from ..resources.service import Services
-from ..resources.stack_variables import VariablesChanged, digest_of, read_variables
+from ..resources.stack_variables import VariablesChanged, digest_variables, read_variables
 from ..rules.label_rules import IGNORED
 from .changes import BuildImage, Change, Plan
-from .checking import find_contested_names, route_warnings
+from .checking import find_contested_names, read_route_warnings
 from .checks import ancestry, machine
 from .data import folder_reading, writes
 from .data.backing_up import BackupMaker
 from .data.project_folders import CONTENT
 from .desired import LOCAL, Desired, Options
-from .image.build_limit import limited
-from .image.images import Builder, BuiltImages, image_ids
+from .image.build_limit import limit_builder
+from .image.images import Builder, BuiltImages, collect_image_ids
 from .image.spares import await_spares
 from .plan.planning import make_plan
 from .progress import FAILED, READY, UP, Status
 from .reading import read_state
 from .reviewing import Review, check_plan
 from .rollout.applying import Applier
-from .rollout.fetching import NewImages, announce, pull_to_manager
-from .rollout.lock import Lock, locked
-from .rollout.reports import urls_of
+from .rollout.fetching import NewImages, announce_images, pull_to_manager
+from .rollout.lock import Lock, hold_lock
+from .rollout.reports import list_urls
 from .rollout.rolling import POLL, Rollout
 from .rollout.takeover import Takeover
-from .state import State, of_stack
+from .state import State, make_stack_filter
 from .traffic import guards
 
 SETTLE_SECONDS = 20
@@ -54,17 +54,17 @@ SETTLE_SECONDS = 20
 class Frontend(Protocol):
     """The command or the module."""
 
-    def waiting(self, holder: str) -> None:
-        """Another deployment has the lock."""
+    def show_lock_holder(self, holder: str) -> None:
+        """Report that another deployment has the lock."""
 
-    def planned(self, plan: Plan) -> None:
-        """Called before any change, and again if new images have been read before any service changes."""
+    def show_plan(self, plan: Plan) -> None:
+        """Show the plan. Called before any change, and again after new images have been read."""
 
-    def build(self, digest: str, arguments: list[str]) -> str | None:
-        """An images.Builder."""
+    def build_image(self, digest: str, arguments: list[str]) -> str | None:
+        """Build an image, as images.Builder describes."""
 
-    def progress(self, statuses: dict[str, Status]) -> None:
-        """Gets the status of all services, by their names in the file, several times a second."""
+    def show_progress(self, statuses: dict[str, Status]) -> None:
+        """Show the status of all services, by their names in the file. Called several times a second."""
 
 
 @dataclass
@@ -94,22 +94,24 @@ class Deployment:
         self._has_pulled = False  # the plan has not read those images
 
     def preview(self) -> Plan:
-        """The checked plan. It changes nothing and takes no lock."""
+        """Return the checked plan. It changes nothing and takes no lock."""
         if self._access.ask("/swarm"):
             self._require_same_variables()
-        plan = self._takeover.repeat(self._plan, self._images.forget_all)[1]
-        if unchanged := self._routed() - {change.name for change in plan.services.values()}:
-            self.outcome.warnings += route_warnings(self._client, plan, unchanged)
+        plan = self._takeover.repeat_step(self._make_checked_plan, self._images.forget_all)[1]
+        if unchanged := self._list_routed_services() - {change.name for change in plan.services.values()}:
+            self.outcome.warnings += read_route_warnings(self._client, plan, unchanged)
         return plan
 
     def run(self, frontend: Frontend, tell: Tell = tell_nobody) -> None:
         """Deploy, and wait as the options say. `tell` gets a line for each long wait that is not a service's."""
-        with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
+        with hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock:
             self._require_same_variables()
-            state, plan = self._takeover.repeat(lambda: self._plan_and_pull(frontend, tell), self._images.forget_all)
-            origin, is_news = self._to_record(state, plan)
+            state, plan = self._takeover.repeat_step(
+                lambda: self._plan_and_pull(frontend, tell), self._images.forget_all
+            )
+            origin, is_news = self._prepare_record(state, plan)
             recorder = history.Recorder(self._client, state.stack, origin, self.outcome.warnings, state.history)
-            with recorder.ending(history.success_of(self._options.wait)), self._handling_failure(lock):
+            with recorder.record_result(history.name_success(self._options.wait)), self._handle_failure(lock):
                 recorder.resume(state.history)
                 if plan.changes or is_news:
                     recorder.begin()
@@ -117,10 +119,10 @@ class Deployment:
                 if plan.changes:  # a failover may have changed the plan
                     recorder.begin()
                 if self._desired.stack_file:
-                    self._submit(plan, lock)
+                    self._submit_changes(plan, lock)
                     return
                 rollout = self._prepare_rollout(state, plan, lock, recorder, frontend)
-                self._apply(rollout, state, frontend, tell)
+                self._run_rollout(rollout, state, frontend, tell)
                 lock.confirm()
                 late_error = self._confirm_deployment(state, plan, rollout, frontend, tell)
                 self.outcome.addresses = rollout.addresses
@@ -128,11 +130,11 @@ class Deployment:
                 raise late_error
 
     def _plan_and_pull(self, frontend: Frontend, tell: Tell) -> tuple[State, Plan]:
-        state, plan = self._plan()
+        state, plan = self._make_checked_plan()
         self.outcome.is_first = not any(entry["Result"] in ("succeeded", "submitted") for entry in state.history)
-        frontend.planned(plan)
+        frontend.show_plan(plan)
         if pulled := NewImages(self._services, self._desired, state, plan).pull(tell):
-            self._images.note(Pulled=pulled)
+            self._images.report_builds(Pulled=pulled)
             self._has_pulled = True
         return state, plan
 
@@ -144,24 +146,28 @@ class Deployment:
             self._images.forget_all()
             state, plan = self._plan_and_pull(frontend, tell)
 
-        def build() -> tuple[State, Plan]:
+        def build_images() -> tuple[State, Plan]:
             builds = [change for change in plan.changes if isinstance(change, BuildImage)]
-            self._images.build(limited(frontend.build, self._client, state.build_node, self.outcome.warnings), tell)
+            self._images.build(
+                limit_builder(frontend.build_image, self._client, state.build_node, self.outcome.warnings), tell
+            )
             self.outcome.done += [change for change in builds if change not in self.outcome.done]
-            if not self._pull_unread(state, plan, tell) and not builds and not self._has_pulled:
+            if not self._pull_unread_images(state, plan, tell) and not builds and not self._has_pulled:
                 return state, plan
-            new_state, new_plan = self._plan()
-            frontend.planned(new_plan)
+            new_state, new_plan = self._make_checked_plan()
+            frontend.show_plan(new_plan)
             return new_state, new_plan
 
-        return self._takeover.repeat(build, plan_again)
+        return self._takeover.repeat_step(build_images, plan_again)
 
     def _find_builder(self, frontend: Frontend) -> Builder:
         """Return the frontend's builder, within the limit of the host that builds now."""
         if self._options.builder == LOCAL:
-            return frontend.build
+            return frontend.build_image
         host = self._options.builder or self._client.get("/info")["Swarm"]["NodeID"]
-        return limited(frontend.build, self._client, self._client.get(f"/nodes/{host}"), self.outcome.warnings)
+        return limit_builder(
+            frontend.build_image, self._client, self._client.get(f"/nodes/{host}"), self.outcome.warnings
+        )
 
     def _confirm_deployment(
         self, state: State, plan: Plan, rollout: Rollout, frontend: Frontend, tell: Tell
@@ -170,18 +176,18 @@ class Deployment:
         while True:
             failovers = self._client.count_failovers()
             if self._takeover.is_due():
-                rollout.confirm_services(frontend.progress)
+                rollout.confirm_services(frontend.show_progress)
             late_error = self._finish_deployment(state, plan, tell)
             if self._options.wait:
-                rollout.confirm_services(frontend.progress)
+                rollout.confirm_services(frontend.show_progress)
             if self._client.count_failovers() == failovers:
                 return late_error
 
     def _finish_deployment(self, state: State, plan: Plan, tell: Tell) -> ClientError | None:
-        """Wait for routes, volumes and spares. Their error is returned, because the history must still keep a
+        """Wait for routes, volumes and spare copies. Their error is returned, because the history must still keep a
         deployment whose services run."""
         try:
-            self._report(plan, tell)
+            self._check_results(plan, tell)
             if self._options.wait:
                 built = {image["Id"] for image in self._images.found.values()}
                 self.outcome.warnings += await_spares(self._client, state, self._options.timeout, built, tell)
@@ -189,49 +195,50 @@ class Deployment:
             return error
         return None
 
-    def remove(self, frontend: Frontend) -> None:
+    def remove_stack(self, frontend: Frontend) -> None:
         """Remove the stack and its history. `desired` is an empty stack file, and the options prune."""
-        with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
-            state, plan = self._plan()
-            self._submit(plan, lock)
+        with hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock:
+            state, plan = self._make_checked_plan()
+            self._submit_changes(plan, lock)
             if state.history or (plan.changes and state.level >= logs.LEVEL):
-                history.forget(self._client, state.stack)
+                history.delete_history(self._client, state.stack)
 
     def _require_same_variables(self) -> None:
-        """The files were read before the lock was taken. Their values must not undo a rotation since then."""
+        """Raise VariablesChanged if the stored variables have changed since the files were read.
+
+        The files are read before the lock is taken. Their old values must not undo a rotation."""
         stack, digest = self._desired.name, self._desired.variables.get("digest")
-        if digest and digest != digest_of(read_variables(self._client, stack)):
+        if digest and digest != digest_variables(read_variables(self._client, stack)):
             raise VariablesChanged(
                 f"the stored variables of {stack} have changed since this deployment read them. Nothing was changed; "
                 f"deploy again."
             )
 
-    def _to_record(self, state: State, plan: Plan) -> tuple[Json, bool]:
-        """The origin for the history, and whether that needs it even if nothing changes."""
-        origin, known = self._options.origin, repositories.remembered(state.history)
+    def _prepare_record(self, state: State, plan: Plan) -> tuple[Json, bool]:
+        """Return the origin for the history, and whether to record it even if nothing changes."""
+        origin, known = self._options.origin, repositories.read_last_source(state.history)
         if self._desired.stack_file:  # it may come from another repository
             return {**origin, "Source": known, "Lineage": None}, False
-        source = repositories.to_remember(origin, state.history)
+        source = repositories.choose_next_source(origin, state.history)
         is_news = source != known or ancestry.is_new_commit(origin, state)
         inputs, has_new_inputs = machine.record_inputs(self._desired, state, origin, plan)
         is_news = has_new_inputs or (is_news and state.level >= repositories.LEVEL)
         return {**origin, "Source": source, "Inputs": inputs}, is_news
 
-    def _submit(self, plan: Plan, lock: Lock) -> None:
-        """Send all changes at once. The tasks of a stack file may fail until what they need is there, so they have
-        all of the time."""
+    def _submit_changes(self, plan: Plan, lock: Lock) -> None:
+        """Send all changes at once. A stack file's tasks may fail until their dependencies run, up to the timeout."""
         applier = Applier(self._access, self._services, lock, self._options, self.outcome.done)
         for change in plan.changes:
-            applier.apply(change)
+            applier.apply_change(change)
         deadline = time.monotonic() + self._options.timeout
         for short in self._desired.services if self._options.wait else ():
             left = max(deadline - time.monotonic(), 0)
-            verdict = self._services.wait(self._desired.full(short), short in plan.services, left)
+            verdict = self._services.wait(self._desired.to_full_name(short), short in plan.services, left)
             self.outcome.statuses[short] = Status(READY, verdict.text, verdict.running, verdict.desired)
         lock.confirm()
 
     @contextlib.contextmanager
-    def _handling_failure(self, lock: Lock) -> Iterator[None]:
+    def _handle_failure(self, lock: Lock) -> Iterator[None]:
         try:
             try:
                 yield
@@ -239,13 +246,13 @@ class Deployment:
                 self._images.await_note()
         except ClientError:
             with contextlib.suppress(ClientError):  # the first error matters
-                self.outcome.warnings += guards.still_missing(self.outcome.plan, self._own_services())
+                self.outcome.warnings += guards.warn_of_missing_guards(self.outcome.plan, self._list_own_services())
                 lock.confirm()
                 if not self._takeover.is_due():  # the names are on the lost manager
-                    self._untag()
+                    self._untag_builds()
             raise
 
-    def _plan(self) -> tuple[State, Plan]:
+    def _make_checked_plan(self) -> tuple[State, Plan]:
         state = read_state(self._access, self._services, self._images, self._desired, self._options)
         plan = self.outcome.plan = make_plan(self._desired, state, self._options)
         if self._options.uses_key and (contested := find_contested_names(self._client, state.stack, plan)):
@@ -255,14 +262,16 @@ class Deployment:
         check_plan(review, self.outcome.warnings)
         return state, plan
 
-    def _pull_unread(self, state: State, plan: Plan, tell: Tell) -> bool:
-        """Only an engine can tell which folders an image declares. A name that no registry knows has no digest."""
+    def _pull_unread_images(self, state: State, plan: Plan, tell: Tell) -> bool:
+        """Pull the images whose VOLUMEs are unknown, and return whether there were any.
+
+        Only an engine can read them. A name that no registry knows has no digest."""
         due = {state.images[short].reference for short in plan.unread if short in plan.services} - {""}
         images = sorted(image for image in due if "@" in image or self._options.resolve_image == "never")
         for image in images:
             try:
                 pull_to_manager(self._services, image, tell)
-                self._images.note(Pulled=[image])
+                self._images.report_builds(Pulled=[image])
             except ClientError as error:
                 self.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
         return bool(images)
@@ -271,7 +280,7 @@ class Deployment:
         self, state: State, plan: Plan, lock: Lock, recorder: history.Recorder, frontend: Frontend
     ) -> Rollout:
         self.outcome.warnings += [
-            f"cannot read the image of service {change.name}. If it declares a VOLUME, that data may not last; list "
+            f"cannot read the image of service {change.name}. If it declares a VOLUME, that data may be lost; list "
             f"the folder under volumes."
             for change in plan.services.values()
             if change.short in plan.unread
@@ -281,68 +290,80 @@ class Deployment:
         restore = partial(self._takeover.restore_images, partial(self._find_builder, frontend))
         rollout = Rollout(self._client, state, plan, applier, self._options, withdraws=True, restore_images=restore)
         if not self._options.uses_key:
-            announce(self._services, plan)
+            announce_images(self._services, plan)
         return rollout
 
-    def _apply(self, rollout: Rollout, state: State, frontend: Frontend, tell: Tell) -> None:
+    def _run_rollout(self, rollout: Rollout, state: State, frontend: Frontend, tell: Tell) -> None:
         self.outcome.statuses = rollout.statuses
         try:
-            rollout.run(frontend.progress, tell)
+            rollout.run(frontend.show_progress, tell)
             self.outcome.warnings += rollout.list_doubts()
         except ClientError as error:
-            if folders := folder_reading.after_failure(self._client, self._desired, state):
+            if folders := folder_reading.describe_folder_versions(self._client, self._desired, state):
                 raise ClientError("\n".join([str(error), *folders])) from None
             raise
         finally:  # the reader has named the unknown labels, with their lines
             self.outcome.warnings[:] = [text for text in self.outcome.warnings if not text.startswith(IGNORED)]
         if self._options.wait and (
-            missing := folder_reading.shortfalls(self._client, state.stack, rollout.services.values())
+            missing := folder_reading.check_merged_files(self._client, state.stack, rollout.services.values())
         ):
             raise ClientError("\n".join(["the services run, but not with all files of the project", *missing]))
 
-    def _own_services(self) -> list[Json]:
-        return list(self._client.get("/services", filters=of_stack(self._desired.name)))
+    def _list_own_services(self) -> list[Json]:
+        return list(self._client.get("/services", filters=make_stack_filter(self._desired.name)))
 
-    def _routed(self) -> set[str]:
-        return {self._desired.full(short) for short, it in self._desired.services.items() if HOST_LABEL in it["labels"]}
+    def _list_routed_services(self) -> set[str]:
+        return {
+            self._desired.to_full_name(short)
+            for short, it in self._desired.services.items()
+            if HOST_LABEL in it["labels"]
+        }
 
-    def _untag(self) -> None:
-        """After a failure, no name may mean a build that is not known to work."""
+    def _untag_builds(self) -> None:
+        """Remove the tags of the builds that are not known to work after a failure."""
         states = {short: status.state for short, status in self.outcome.statuses.items()}
         builds = [(step["build"], states.get(short)) for short, step in self._desired.steps.items() if step["build"]]
         self._images.take_names_back({digest for digest, state in builds if state not in (UP, READY)})
         broken = {digest for digest, state in builds if state == FAILED}
-        kept = history.kept_image_ids(self._client, self._desired.name)
-        self._images.discard(broken, image_ids(self._own_services(), "Spec") | kept)
+        kept = history.read_kept_image_ids(self._client, self._desired.name)
+        self._images.discard(broken, collect_image_ids(self._list_own_services(), "Spec") | kept)
 
-    def _report(self, plan: Plan, tell: Tell) -> None:
+    def _check_results(self, plan: Plan, tell: Tell) -> None:
         """Look at what a running task does not show: its volumes, its routes, and what its predecessor wrote."""
         client, desired, outcome = self._client, self._desired, self.outcome
-        if routed := self._routed():
-            outcome.urls = settled_urls(client, routed, self._options.wait, tell)
+        if routed := self._list_routed_services():
+            outcome.urls = await_urls(client, routed, self._options.wait, tell)
         if not self._options.wait:
             return
         told = "\n".join(outcome.warnings)
         problems = [(entry["url"], text) for entry in outcome.urls for text in entry["problems"]]
         outcome.warnings += [f"{url}: {text}" for url, text in problems if text not in told]
 
-        def managed() -> list[Json]:
-            return [it for it in volumes.managed_volumes(client) if it["Name"] in plan.volumes] if plan.volumes else []
+        def list_planned_volumes() -> list[Json]:
+            return (
+                [it for it in volumes.list_managed_volumes(client) if it["Name"] in plan.volumes]
+                if plan.volumes
+                else []
+            )
 
         with explain_wait(tell, "Waiting until the cluster has found the data of the volumes."):
-            outcome.warnings += [it["Problem"] for it in _settled(managed, "State", "searching") if it.get("Problem")]
+            outcome.warnings += [
+                it["Problem"] for it in _await_items(list_planned_volumes, "State", "searching") if it.get("Problem")
+            ]
         if any(folder["kind"] == CONTENT for folder in desired.folders):
-            outcome.warnings += writes.lost(self._own_services(), client.get("/tasks", filters=of_stack(desired.name)))
+            outcome.warnings += writes.warn_of_lost_writes(
+                self._list_own_services(), client.get("/tasks", filters=make_stack_filter(desired.name))
+            )
 
 
-def settled_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = tell_nobody) -> list[Json]:
-    """The URLs of these services, once the routers have their guards and certificates or the time is over."""
+def await_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = tell_nobody) -> list[Json]:
+    """Return the URLs of these services once the routers have their guards and certificates, or at the timeout."""
     with explain_wait(tell, "Waiting for the routes and their certificates."):
-        return _settled(lambda: urls_of(route_list(client)["Routes"], routed), "state", "pending", wait)
+        return _await_items(lambda: list_urls(read_routes(client)["Routes"], routed), "state", "pending", wait)
 
 
-def _settled(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:
-    """The items, as soon as none is busy or the time is over."""
+def _await_items(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:
+    """Return the items as soon as none is busy, or at the timeout."""
     for _waited in poll(SETTLE_SECONDS if wait else 0, POLL):
         items = ask()
         if all(item[key] != busy for item in items):

@@ -12,115 +12,120 @@ from ..api.answers import Json
 from ..resources import volumes
 from ..resources.patch import labels_of, read, write
 from ..resources.service_values import mode_of
-from ..resources.stack_successors import same_data
+from ..resources.stack_successors import find_shared_data
 from . import progress
 from .changes import DeclareService, Plan
 from .data.backup_plans import COMMAND
-from .deployed import dependencies, is_one_shot, needs_among, specs_of, without_jobs
-from .state import SLOT, State, mounts_in
+from .deployed import collect_specs, drop_job_dependencies, is_one_shot, order_dependencies, parse_dependencies
+from .state import SLOT, State, list_mounts
 
 REPLICAS = "Mode.Replicated.Replicas"
 Specs = Mapping[str, Json]
 """By the services' names in the file."""
 
 
-def replicas_of(spec: Json | None) -> int | None:
-    """None for a global service or a job."""
+def read_replicas(spec: Json | None) -> int | None:
+    """Return the number of replicas, or None for a global service or a job."""
     if spec is None or mode_of(spec) != "replicated":
         return None
     count = read(spec, REPLICAS)
     return 1 if count is None else int(count)
 
 
-def active(state: State) -> list[str]:
-    """The services that run or will run. A migration that has ended is not among them, so no `start` repeats it."""
+def list_active_services(state: State) -> list[str]:
+    """Return the services that run or will run. An ended migration is omitted, so `start` does not repeat it."""
     found = []
     for name, service in sorted(state.services.items()):
-        has_tasks = any(task["Status"]["State"] not in progress.ENDED for task in state.tasks_of(service))
+        has_tasks = any(task["Status"]["State"] not in progress.ENDED for task in state.list_tasks(service))
         if has_tasks or progress.CRON_LABEL in labels_of(service) or not is_one_shot(service, state):
-            found.append(state.short(name))
+            found.append(state.to_short_name(name))
     return found
 
 
-def counts_to_start(state: State, named: list[str], deployed: Specs) -> dict[str, int]:
-    """The replicas of these services, or else of all, and of what they depend on. A stopped one gets its deployed
-    number, which may be 0."""
-    specs, counts = specs_of(state), {}
-    due = list(named or active(state))
-    due += [short for short, spec in specs.items() if not named and replicas_of(spec) == 0]
+def choose_start_counts(state: State, named: list[str], deployed: Specs) -> dict[str, int]:
+    """Return the replicas for these services, or else for all, and for their dependencies.
+
+    A stopped service gets its deployed number, which may be 0."""
+    specs, counts = collect_specs(state), {}
+    due = list(named or list_active_services(state))
+    due += [short for short, spec in specs.items() if not named and read_replicas(spec) == 0]
     while due:
         short = due.pop()
         if spec := specs.pop(short, None):
-            due += dependencies(spec)  # also those of a migration, which itself has no replicas
-            if (present := replicas_of(spec)) is not None:
-                counts[short] = present or replicas_of(deployed.get(short)) or 0
+            due += parse_dependencies(spec)  # also those of a migration, which itself has no replicas
+            if (present := read_replicas(spec)) is not None:
+                counts[short] = present or read_replicas(deployed.get(short)) or 0
     return counts
 
 
 def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan:
-    """Gives each service its count. `deployed` are those of the last kept deployment."""
-    specs = specs_of(state)
-    plan = Plan(needs=needs_among({short: specs[short] for short in counts}, specs))
-    outcomes = {state.short(name): progress.outcome(it, state.tasks_of(it)) for name, it in state.services.items()}
+    """Plan to give each service its count. `deployed` has the specs of the last kept deployment."""
+    specs = collect_specs(state)
+    plan = Plan(needs=order_dependencies({short: specs[short] for short in counts}, specs))
+    outcomes = {
+        state.to_short_name(name): progress.judge_outcome(it, state.list_tasks(it))
+        for name, it in state.services.items()
+    }
     failed = {short for short, outcome in outcomes.items() if outcome == progress.FAILED and short not in counts}
     for short in plan.needs:
-        name, spec, count = state.full(short), specs[short], counts[short]
-        present, service = replicas_of(spec), state.services[name]
+        name, spec, count = state.to_full_name(short), specs[short], counts[short]
+        present, service = read_replicas(spec), state.services[name]
         if present is None:
-            advice = f"`swarm down {short}` removes it" if short in active(state) else "it has ended"
-            plan.refusals.append(f"{short} is {_kind_of(spec)}, so it has no replicas; {advice}")
+            advice = f"`swarm down {short}` removes it" if short in list_active_services(state) else "it has ended"
+            plan.refusals.append(f"{short} is {_describe_kind(spec)}, so it has no replicas; {advice}")
         elif count != present:
             # A newer version's failed migration must not hold back the version that was deployed.
             is_deployed = spec["TaskTemplate"] == read(deployed.get(short), "TaskTemplate")
-            wanted = without_jobs(copy.deepcopy(spec), failed if is_deployed and count > present else set())
+            wanted = drop_job_dependencies(copy.deepcopy(spec), failed if is_deployed and count > present else set())
             write(wanted, REPLICAS, count)
             plan.changes.append(
                 DeclareService(short, name, wanted, service, {"replicas": present}, {"replicas": count})
             )
-            if count > max(present, replicas_of(deployed.get(short)) or 0, 1):
-                plan.refusals += _second_writers(short, spec)
-                plan.warnings += _empty_volumes(short, spec, count, state)
-    stopped = {short for short, spec in specs.items() if counts.get(short, replicas_of(spec)) == 0}
-    running = {short: specs[short] for short in {*active(state), *counts} - stopped}
+            if count > max(present, read_replicas(deployed.get(short)) or 0, 1):
+                plan.refusals += _reject_second_writers(short, spec)
+                plan.warnings += _warn_of_empty_volumes(short, spec, count, state)
+    stopped = {short for short, spec in specs.items() if counts.get(short, read_replicas(spec)) == 0}
+    running = {short: specs[short] for short in {*list_active_services(state), *counts} - stopped}
     for short in (it for it, change in plan.services.items() if not change.before["replicas"]):
-        plan.refusals += _other_writers(short, running, deployed)
-    for short in sorted({*active(state), *counts}):
+        plan.refusals += _reject_other_writers(short, running, deployed)
+    for short in sorted({*list_active_services(state), *counts}):
         _review_stops(short, specs[short], stopped, plan)
     return plan
 
 
-def _kind_of(spec: Json) -> str:
+def _describe_kind(spec: Json) -> str:
     if progress.CRON_LABEL in labels_of(spec):
         return "a scheduled job"
     return "a job" if mode_of(spec).endswith("-job") else "global"
 
 
-def _second_writers(short: str, spec: Json) -> Iterator[str]:
-    """Only a deployment can give replicas one host or one volume each."""
+def _reject_second_writers(short: str, spec: Json) -> Iterator[str]:
+    """Yield a refusal for each volume that new replicas would share. Only a deployment can place them safely."""
     if labels_of(spec).get(volumes.LABEL) == volumes.SHARED:
         return
-    for mount in mounts_in(spec):
+    for mount in list_mounts(spec):
         source = mount.get("Source", "")
         if mount.get("Type") == "volume" and source and not mount.get("ReadOnly") and not SLOT.search(source):
             yield f"{short} writes to volume {source}; for more replicas, set them in the compose file and deploy"
 
 
-def _empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[str]:
+def _warn_of_empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[str]:
     known = {volume["Name"] for volume in state.volumes}
-    for mount in (it for it in mounts_in(spec) if it.get("Type") == "volume"):
+    for mount in (it for it in list_mounts(spec) if it.get("Type") == "volume"):
         source = mount.get("Source", "")
         if SLOT.search(source) and SLOT.sub(str(count), source) not in known:
             yield f"each replica of {short} has its own volume, so a new one starts with an empty {mount['Target']}"
 
 
-def _other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[str]:
-    """A service that starts may share its data only with those that were deployed beside it, unlike its new name."""
-    together = {name for name, spec in deployed.items() if replicas_of(spec) != 0}
+def _reject_other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[str]:
+    """Yield a refusal for each other writer of this service's data, unless the two were deployed together."""
+    together = {name for name, spec in deployed.items() if read_replicas(spec) != 0}
     for other in sorted(running.keys() - {short}):
-        source = same_data(running[short], running[other])
+        source = find_shared_data(running[short], running[other])
         if source and not {short, other} <= together:
             yield (
-                f"{other} writes to {source} too, and was not deployed beside {short}. After a rename, remove the old "
+                f"{other} writes to {source} too, and was not deployed together with {short}. After a rename, "
+                f"remove the old "
                 f"service with `swarm deploy --prune`. To run both, give them replicas in the compose file and deploy."
             )
 
@@ -130,7 +135,7 @@ def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None
         if short in plan.services and COMMAND in labels_of(spec):
             plan.warnings.append(f"the backups of {short} fail while it is stopped, because they run a command in it")
         return
-    for other in (it for it in dependencies(spec) if it in stopped):
+    for other in (it for it in parse_dependencies(spec) if it in stopped):
         change = plan.services.get(short)
         if change and change.after["replicas"] > change.before["replicas"]:
             plan.refusals.append(f"the new tasks of {short} would wait for {other}, which is stopped; start it first")

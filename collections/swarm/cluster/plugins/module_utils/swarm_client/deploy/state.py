@@ -17,13 +17,13 @@ FILES, NO_FILES = "swarm.volumes.files", "none"
 """On the mount of a merged folder: the image with its files. The agent's model/volume/merged_folders.py explains it."""
 
 
-def repository_of(stack: str) -> str:
-    """Where a stack's builds are tagged with their digests."""
+def name_repository(stack: str) -> str:
+    """Return the repository in which a stack's builds are tagged with their digests."""
     return f"{BUILDS}{stack.lower()}"
 
 
-def of_stack(stack: str) -> Json:
-    """The filter for a stack's objects."""
+def make_stack_filter(stack: str) -> Json:
+    """Return the filter for a stack's objects."""
     return {"label": {f"{NAMESPACE}={stack}": True}}
 
 
@@ -96,48 +96,50 @@ class State:
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
 
     def is_own(self, item: Json) -> bool:
-        """Whether an object belongs to the stack."""
+        """Return whether an object belongs to the stack."""
         return bool(labels_of(item).get(NAMESPACE) == self.stack)
 
     @property
     def services(self) -> dict[str, Json]:
-        """The stack's services."""
+        """Return the stack's services."""
         return {service["Spec"]["Name"]: service for service in self.all_services if self.is_own(service)}
 
     @property
     def backup_passwords(self) -> set[str]:
-        """The secrets that existing backups may need, whatever the labels say now. Agents tell from 0.7 on."""
+        """Return the secrets that existing backups may need, whatever the labels say now.
+
+        Agents report them from 0.7 on."""
         return {name for volume in self.volumes for name in volume.get("BackupPasswords", ())}
 
-    def full(self, short: str) -> str:
-        """A service's name in the cluster."""
+    def to_full_name(self, short: str) -> str:
+        """Return a service's name in the cluster."""
         return f"{self.stack}_{short}"
 
-    def short(self, name: str) -> str:
-        """A service's name in the file."""
+    def to_short_name(self, name: str) -> str:
+        """Return a service's name in the file."""
         return name.removeprefix(f"{self.stack}_")
 
-    def service(self, short: str) -> Json | None:
-        """The service that has this one's name, even if it lacks the stack's label."""
-        name = self.full(short)
+    def find_service(self, short: str) -> Json | None:
+        """Return the service with this name in the file, even if it lacks the stack's label."""
+        name = self.to_full_name(short)
         return next((service for service in self.all_services if service["Spec"]["Name"] == name), None)
 
-    def spec(self, short: str) -> Json | None:
-        """A service's present spec."""
-        return (self.service(short) or {}).get("Spec")
+    def find_spec(self, short: str) -> Json | None:
+        """Return a service's present spec."""
+        return (self.find_service(short) or {}).get("Spec")
 
-    def tasks_of(self, service: Json) -> list[Json]:
-        """A service's tasks, with their history."""
+    def list_tasks(self, service: Json) -> list[Json]:
+        """Return a service's tasks, with their history."""
         return [task for task in self.tasks if task["ServiceID"] == service["ID"]]
 
 
-def mounts_in(spec: Json | None) -> list[Json]:
-    """The mounts in a service's spec."""
+def list_mounts(spec: Json | None) -> list[Json]:
+    """Return the mounts in a service's spec."""
     return list(read(spec, "TaskTemplate.ContainerSpec.Mounts") or [])
 
 
-def folder_images(spec: Json | None) -> set[str]:
-    """The images with the files of a spec's content and merged folders."""
-    content = {mount["Source"] for mount in mounts_in(spec) if mount.get("Type") == "content"}
-    merged = {(read(mount, "VolumeOptions.Labels") or {}).get(FILES, NO_FILES) for mount in mounts_in(spec)}
+def list_folder_images(spec: Json | None) -> set[str]:
+    """Return the images with the files of a spec's content and merged folders."""
+    content = {mount["Source"] for mount in list_mounts(spec) if mount.get("Type") == "content"}
+    merged = {(read(mount, "VolumeOptions.Labels") or {}).get(FILES, NO_FILES) for mount in list_mounts(spec)}
     return content | (merged - {NO_FILES})

@@ -12,13 +12,13 @@ from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.polling import TimedOut, until
-from ..deploy.data.anonymous_volumes import anonymous_folders
+from ..deploy.data.anonymous_volumes import list_anonymous_folders
 from ..resources.cluster import find_node, node_summary
 from ..resources.health import problems, short_by_drains
 from ..resources.patch import labels_of
-from ..resources.routes import ROUTER_LABEL, route_list, router_problem, routers_of
-from ..resources.volumes import managed_volumes
-from ..rules.remedies import Action, verb
+from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
+from ..resources.volumes import list_managed_volumes
+from ..rules.remedies import Action, advise_verb
 
 LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
 COSTS = ("volume", "data", "service", "router", "manager", "quorum")
@@ -32,7 +32,7 @@ def has_begun(node: Json) -> bool:
     return LABEL in node["labels"]
 
 
-def reboot_text(node: Json) -> str:
+def format_reboot_state(node: Json) -> str:
     """Return a node's reboot state for a table. It is "-" for an old agent or a host that is down."""
     if has_begun(node):
         return "begun"
@@ -42,7 +42,7 @@ def reboot_text(node: Json) -> str:
     return reason if reason.startswith("unknown") else f"needed ({reason})" if reason else "no"
 
 
-def refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
+def explain_refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
     """Return why the host must not reboot; "" if the user has accepted all its costs."""
     costs = [one for one in findings if one["Severity"] == "bad" and one["Kind"] not in accepted]
     if not costs:
@@ -53,7 +53,7 @@ def refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
     return "\n".join([f"A reboot of {host} has effects that you have not accepted:", *lines, advice])
 
 
-def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
+def find_lost_folders(client: Client, node_id: str) -> Iterator[Json]:
     """Yield a finding for each service with anonymous volumes on the node.
 
     Its next task gets empty ones on any host."""
@@ -64,7 +64,7 @@ def lost_folders(client: Client, node_id: str) -> Iterator[Json]:
         if service["ID"] not in running or is_job or labels_of(service).get("swarm.volumes") == "local":
             continue
         try:
-            folders = anonymous_folders(client, service, running[service["ID"]])
+            folders = list_anonymous_folders(client, service, running[service["ID"]])
         except ClientError as error:
             if error.status == 404:  # the task has just ended
                 continue
@@ -92,7 +92,7 @@ class Absence:
         self._client, self._ignored, self._timeout = client, ignored, timeout
         self._id, self.host = name, name
 
-    def find(self) -> Json:
+    def read_node(self) -> Json:
         """Return the node's summary."""
         found = find_node(self._client.get("/nodes"), self._id)
         if found is None:
@@ -101,23 +101,23 @@ class Absence:
         self._id, self.host = node["id"], node["hostname"] or node["id"]
         return node
 
-    def ask(self, *, with_names: bool = True) -> Json:
+    def read_status(self, *, with_names: bool = True) -> Json:
         """Return the effects and the progress of the node's absence."""
         try:
             return dict(self._client.get(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names)))
         except ApiError as error:
             if error.status != 404:
                 raise
-            raise too_old_error() from None
+            raise make_too_old_error() from None
 
     def check(self, accepted: Collection[str]) -> Json:
         """Check that the node may reboot now, and return the status of its absence."""
-        node = self.find()
+        node = self.read_node()
         for other in map(node_summary, self._client.get("/nodes")):
             if has_begun(other) and other["id"] != self._id:
                 raise ClientError(f"the reboot of {other['hostname']} has not ended; reboot that host first")
         if not has_begun(node):
-            self.ask(with_names=False)  # an old agent is refused without a wait
+            self.read_status(with_names=False)  # an old agent is refused without a wait
             if node["availability"] == "pause":
                 raise ClientError(
                     f"{self.host} is paused, so its tasks would not start again after a reboot; activate or drain it"
@@ -131,9 +131,9 @@ class Absence:
         return self._check_costs(accepted)
 
     def _check_costs(self, accepted: Collection[str]) -> Json:
-        answer = self.ask()
-        answer["Findings"] += lost_folders(self._client, self._id)
-        if text := refusal(self.host, answer["Findings"], accepted):
+        answer = self.read_status()
+        answer["Findings"] += find_lost_folders(self._client, self._id)
+        if text := explain_refusal(self.host, answer["Findings"], accepted):
             raise ClientError(text)
         return answer
 
@@ -153,7 +153,7 @@ class Absence:
             self._list_remaining_work, f"{self.host} is still in use", "Fix that, or raise the timeout.", self._timeout
         )
         time.sleep(max(0.0, noticed - time.monotonic()))
-        if not has_begun(self.find()):
+        if not has_begun(self.read_node()):
             raise ClientError(f"someone has changed the availability of {self.host}, which cancels its reboot")
         return self._check_costs(accepted)
 
@@ -221,9 +221,9 @@ class Absence:
             raise ClientError(f"{subject} after {timeout} s: {'; '.join(error.last)}. {advice}") from None
 
     def _list_remaining_work(self) -> list[str]:
-        if not has_begun(self.find()):
+        if not has_begun(self.read_node()):
             return []
-        answer = self.ask(with_names=False)
+        answer = self.read_status(with_names=False)
         # An ignored service may fail to start elsewhere, but its tasks on this host must still end in order.
         found = [text for name, text in answer["Remaining"].items() if name not in self._ignored]
         tasks = self._client.get("/tasks", filters={"node": {self._id: True}}) if not found else []
@@ -240,27 +240,27 @@ class Absence:
         return found
 
     def _list_node_problems(self) -> list[str]:
-        node, nodes = self.find(), self._client.get("/nodes")
+        node, nodes = self.read_node(), self._client.get("/nodes")
         found: list[str] = problems(nodes, [], [self._id], managers=False)
         if node["role"] == "manager" and node["reachability"] != "reachable":
             found.append(f"manager {self.host} is {node['reachability']}")
-        own = [router for router in routers_of(self._client, nodes) if router["id"] == self._id]
-        found += filter(None, map(router_problem, own))
+        own = [router for router in read_routers(self._client, nodes) if router["id"] == self._id]
+        found += filter(None, map(describe_router_problem, own))
         return found + (self._list_floating_problems() if own else [])
 
     def _list_path_problems(self) -> list[str]:
         """Return the node's broken network paths. A firewall rule or WireGuard may not survive a reboot.
 
         They are not checked before the reboot, because the reboot may fix them."""
-        return list(self.ask(with_names=False)["OwnPaths"])
+        return list(self.read_status(with_names=False)["OwnPaths"])
 
     def _list_floating_problems(self) -> list[str]:
-        return [one["Problem"] for one in route_list(self._client).get("Floating") or () if one["Problem"]]
+        return [one["Problem"] for one in read_routes(self._client).get("Floating") or () if one["Problem"]]
 
     def _list_cluster_problems(self) -> list[str]:
         nodes, services = self._client.get("/nodes"), self._client.get("/services", status=True)
-        ignored = {*self._ignored, *short_by_drains(nodes, services, managed_volumes(self._client))}
-        answer = self.ask(with_names=False)
+        ignored = {*self._ignored, *short_by_drains(nodes, services, list_managed_volumes(self._client))}
+        answer = self.read_status(with_names=False)
         unsettled = answer["Unsettled"]
         found = [
             *self._list_node_problems(),
@@ -270,10 +270,10 @@ class Absence:
         return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))
 
 
-def too_old_error() -> ClientError:
+def make_too_old_error() -> ClientError:
     """Return the error for an agent that lacks the routes of a planned reboot."""
     return ClientError("the agents are too old for a planned reboot", remedy=f"upgrade them with {Action.UPGRADE()}")
 
 
 def _advise_ignoring() -> str:
-    return f"{verb('status')} shows the cause. To ignore a service, add {Action.IGNORE_SERVICE('NAME')}"
+    return f"{advise_verb('status')} shows the cause. To ignore a service, add {Action.IGNORE_SERVICE('NAME')}"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
-from ..rules.remedies import verb
+from ..rules.remedies import advise_verb
 
 KEYS = "/swarm-agent/v1/access-keys"
 
@@ -60,7 +60,7 @@ def put_key(
     """Add an access key. With `replaces`, it may replace the key or the grant of the same name."""
     grant = {"Role": role, "Stacks": stacks, "Allow": allow}
     body = {"Name": name, "PublicKey": public_key, "Grant": grant, "ExpiresAt": expires_at}
-    return parse(KeyChange, client.call("POST", KEYS, {"replace": replaces, "dry-run": dry_run}, body))
+    return parse_answer(KeyChange, client.call("POST", KEYS, {"replace": replaces, "dry-run": dry_run}, body))
 
 
 def extend_key(
@@ -69,7 +69,7 @@ def extend_key(
     """Add privileges to those of a key. `expires_at` is "" for never, and None for no change."""
     key = next((it for it in client.get(KEYS) if it["Name"].lower() == name.lower()), None)
     if key is None:
-        raise ClientError(f"there is no access key {name}", remedy=f"see {verb('access ls')}")
+        raise ClientError(f"there is no access key {name}", remedy=f"see {advise_verb('access ls')}")
     body = {
         "Name": key["Name"],
         "PublicKey": key["PublicKey"],
@@ -79,7 +79,7 @@ def extend_key(
     answer = client.call("POST", KEYS, {"replace": True, "dry-run": dry_run, "updated-at": key["UpdatedAt"]}, body)
     if allow and "Exposes" not in answer:
         answer["Warnings"].append("this cluster runs an older release, which does not say what a privilege exposes")
-    return parse(KeyChange, answer)
+    return parse_answer(KeyChange, answer)
 
 
 def remove_key(client: Client, name: str) -> None:
@@ -89,4 +89,4 @@ def remove_key(client: Client, name: str) -> None:
 
 def check_logins(client: Client) -> list[Login]:
     """Let each manager check its sshd."""
-    return [parse(Login, found) for found in client.get("/swarm-agent/v1/access-logins")]
+    return [parse_answer(Login, found) for found in client.get("/swarm-agent/v1/access-logins")]

@@ -8,30 +8,30 @@ from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.reading import Access
-from ..deploy.data.folder_reading import losses_on
-from ..deploy.data.storage import former_host
+from ..deploy.data.folder_reading import describe_drain_losses
+from ..deploy.data.storage import read_fixed_host
 from ..resources import volumes
 from ..rules.remedies import Action
 
 RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
 
-def restarting_volumes(client: Client, node: Json, wanted: str) -> list[str]:
+def list_restarting_volumes(client: Client, node: Json, wanted: str) -> list[str]:
     """Return the names of the volumes whose tasks start if the node becomes `active` or is set to `drain`."""
     if wanted == (node["Spec"].get("Availability") or "active") == "active":
         return []
-    return [volume["Name"] for volume in volumes.owned_by(client, node["ID"])]
+    return [volume["Name"] for volume in volumes.list_owned_volumes(client, node["ID"])]
 
 
 def check_drain(client: Client, node: Json, drop_writes: bool, warnings: list[str]) -> None:
     """Add to `warnings` what a drain leaves behind. Raises ClientError if it would drop files without consent."""
-    moving = [volume for volume in volumes.owned_by(client, node["ID"]) if volume["Services"]]
+    moving = [volume for volume in volumes.list_owned_volumes(client, node["ID"]) if volume["Services"]]
     warnings += [volume["MoveWarning"] for volume in moving if volume.get("MoveWarning")]
     warnings += list_pinned_guests(moving, client.get("/services")) if moving else []
     warnings += volumes.list_drain_warnings(client, node["ID"])
     if node["Spec"].get("Availability") == "drain" or node["Status"]["State"] != "ready":
         return
-    losses = losses_on(client, node["ID"])
+    losses = describe_drain_losses(client, node["ID"])
     if losses and not drop_writes:
         advice = f"To drain without them, {Action.DROP_WRITES()}."
         raise ClientError("\n".join([*losses, advice]))
@@ -40,7 +40,7 @@ def check_drain(client: Client, node: Json, drop_writes: bool, warnings: list[st
 
 def list_pinned_guests(moving: list[Json], services: list[Json]) -> list[str]:
     """Return a warning for each service that has a fixed host, while other users of its volume can move."""
-    hosts = {service["Spec"]["Name"]: former_host(service["Spec"]) for service in services}
+    hosts = {service["Spec"]["Name"]: read_fixed_host(service["Spec"]) for service in services}
     return [
         f"{name} is pinned to {hosts[name]}, so it cannot follow volume {volume['Name']}. Deploy its stack again "
         f"after the move, or remove its constraint."
@@ -58,13 +58,14 @@ def await_drain(access: Access, node: Json, name: str) -> list[str]:
     def check_drained() -> tuple[bool, list[str]]:
         tasks = client.get("/tasks", filters={"node": {node["ID"]: True}})
         services = {item["ID"]: item["Spec"]["Name"] for item in client.get("/services")}
-        left, owned = _list_running_tasks(tasks, services), volumes.owned_by(client, node["ID"])
-        return not left and not any(map(volumes.is_leaving, owned)), [*left, *map(volumes.volume_status, owned)]
+        left, owned = _list_running_tasks(tasks, services), volumes.list_owned_volumes(client, node["ID"])
+        return not left and not any(map(volumes.is_leaving, owned)), [*left, *map(volumes.describe_volume_state, owned)]
 
     if (node.get("Status") or {}).get("State") != "down":
         access.wait_until(check_drained, f"{name} is not drained")
     return [
-        f"data stays on {it['Hostname']}: {volumes.volume_status(it)}" for it in volumes.owned_by(client, node["ID"])
+        f"data stays on {it['Hostname']}: {volumes.describe_volume_state(it)}"
+        for it in volumes.list_owned_volumes(client, node["ID"])
     ]
 
 

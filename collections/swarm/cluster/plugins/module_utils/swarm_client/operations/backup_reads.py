@@ -7,15 +7,15 @@ import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import Tell
 from ..resources import backup_lists
 from ..resources.backup_jobs import Backup, Jobs
-from ..resources.volumes import level_of, managed_volumes, path_of
+from ..resources.volumes import list_managed_volumes, make_volume_path, read_feature_level
 from ..rules.backup_frames import FrameKind, clean_path
-from ..rules.words import counted, listed
+from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
 from . import volume_changes
 
@@ -34,7 +34,7 @@ class Reading:
     def receive_data(self) -> Iterator[bytes]:
         """Yield the data, report the progress, and set `result`."""
         with contextlib.closing(self):
-            for kind, data in self._stream.frames(tty=False):
+            for kind, data in self._stream.read_frames(tty=False):
                 if kind == FrameKind.DATA:
                     yield data
                 elif kind == FrameKind.RESULT:
@@ -57,7 +57,7 @@ class Reading:
 
 def require_level(client: Client) -> None:
     """Refuse a cluster whose hosts cannot read from a backup."""
-    if (level := level_of(client)) < LEVEL:
+    if (level := read_feature_level(client)) < LEVEL:
         raise ClientError(
             f"reading from a backup needs feature level {LEVEL}, but the cluster has level {level}",
             remedy="upgrade all hosts, or restore the whole backup into a new volume",
@@ -76,11 +76,13 @@ def find_backup(jobs: Jobs, name: str, term: str) -> Backup:
     """Return the backup for an id, a time or ""."""
     backup_lists.read_time(term)
     require_level(jobs.client)
-    return backup_lists.refresh_list(jobs, name).choose(term, jobs.tell)
+    return backup_lists.refresh_list(jobs, name).choose_backup(term, jobs.tell)
 
 
 def _start_reading(jobs: Jobs, name: str, action: str, backup: Backup, request: Json) -> Reading:
-    return Reading(jobs.client.path, path_of(name, f"backups/{action}"), {"Snapshot": backup.id, **request}, jobs.tell)
+    return Reading(
+        jobs.client.path, make_volume_path(name, f"backups/{action}"), {"Snapshot": backup.id, **request}, jobs.tell
+    )
 
 
 def list_files(jobs: Jobs, name: str, backup: Backup, path: str, *, recursive: bool) -> Iterator[Json]:
@@ -116,12 +118,12 @@ class Placement:
         """Raise ClientError if the volume lacks anything of the backup's path."""
         problems = []
         if self.differing:
-            count = counted(self.differing, "file differs from the backup and was", "files differ and were")
+            count = format_count(self.differing, "file differs from the backup and was", "files differ and were")
             problems.append(
                 f"{count} kept ({self._format_examples('differing')}); to replace such files, {how_to_replace}"
             )
         if self.blocked:
-            count = counted(self.blocked, "path is", "paths are")
+            count = format_count(self.blocked, "path is", "paths are")
             problems.append(
                 f"{count} a folder in the backup but a file in the volume, "
                 f"or the reverse ({self._format_examples('blocked')}); "
@@ -143,12 +145,12 @@ def fetch_in_place(
 
     def place_files(*, replacing: bool) -> Placement:
         request = {"Path": path, "Replace": replacing, "DryRun": dry_run}
-        return parse(Placement, _start_reading(jobs, name, "fetch", backup, request).await_result())
+        return parse_answer(Placement, _start_reading(jobs, name, "fetch", backup, request).await_result())
 
     first = place_files(replacing=overwrite and dry_run)
     if not (overwrite and first.differing):
         return first
-    jobs.tell(f"{name}: making a backup before replacing {counted(first.differing, 'file')}")
+    jobs.tell(f"{name}: making a backup before replacing {format_count(first.differing, 'file')}")
     saved = jobs.await_outcome(name, jobs.start(name, "backups", {"Hold": backup.json["Job"]}).job)
     if saved.snapshot is None or saved.snapshot.dump:
         reason = saved.error or "the volume's backups are dumps now"
@@ -180,7 +182,7 @@ def plan_copy(jobs: Jobs, source: str, target: str, term: str) -> CopyPlan:
     backup = find_backup(jobs, source, term)
     if not (term and backup.id.startswith(term)):
         backup = _skip_incomplete_sets(jobs, source, backup)
-    volume = jobs.client.get(path_of(target))
+    volume = jobs.client.get(make_volume_path(target))
     _start_reading(jobs, source, "copy", backup, {"Into": target, "DryRun": True}).await_result()
     warnings = [
         f"a database keeps its passwords in its data, so a database in {target} will need the passwords of {source}; "
@@ -188,10 +190,10 @@ def plan_copy(jobs: Jobs, source: str, target: str, term: str) -> CopyPlan:
         f"everybody who can read {target} or its later backups can read this data",
     ]
     services = set(volume["Services"])
-    shared = [it["Name"] for it in managed_volumes(jobs.client) if services & set(it["Services"])]
+    shared = [it["Name"] for it in list_managed_volumes(jobs.client) if services & set(it["Services"])]
     if others := [name for name in shared if name != volume["Name"]]:
         warnings.append(
-            f"the services' other volumes keep their data: {listed(others)}; "
+            f"the services' other volumes keep their data: {join_names(others)}; "
             "if they must match, stop the services and copy each volume"
         )
     return CopyPlan(source, volume["Name"], backup, volume["Generation"], tuple(sorted(services)), tuple(warnings))
@@ -201,8 +203,8 @@ def _skip_incomplete_sets(jobs: Jobs, name: str, wanted: Backup) -> Backup:
     """Return the newest backup up to `wanted` that belongs to a complete set, or else `wanted`.
 
     So the copies of several volumes are of one instant, also after a backup has failed for one of them."""
-    found = jobs.client.get(path_of(name, "backups"))
-    own, partners = parse(backup_lists.BackupList, found).by_job, found.get("Partners", ())
+    found = jobs.client.get(make_volume_path(name, "backups"))
+    own, partners = parse_answer(backup_lists.BackupList, found).by_job, found.get("Partners", ())
     complete = set(own).intersection(*(backup_lists.read_list(jobs.client, it).by_job for it in partners))
     same_series = [own[job] for job in complete if own[job].json["Series"] == wanted.json["Series"]]
     earlier = [it for it in same_series if (it.number, it.time) < (wanted.number, wanted.time)]
@@ -217,7 +219,7 @@ def _skip_incomplete_sets(jobs: Jobs, name: str, wanted: Backup) -> Backup:
 def copy_backup(jobs: Jobs, plan: CopyPlan) -> volume_changes.Volume:
     """Replace the target's data, and wait until its host has installed the copy."""
     request = {"Into": plan.target, "ReplaceGeneration": plan.generation}
-    adopted = parse(
+    adopted = parse_answer(
         volume_changes.Volume, _start_reading(jobs, plan.source, "copy", plan.backup, request).await_result()
     )
     return volume_changes.await_arrival(jobs.client, adopted, jobs.timeout)

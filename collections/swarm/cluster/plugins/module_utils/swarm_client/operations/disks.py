@@ -23,12 +23,12 @@ class PrunePlan(NamedTuple):
 
 def read_usage(client: Client, node: str | None = None) -> list[Json]:
     """Return the disks of one host, or of all."""
-    return list(_call(client, "GET", DISKS, node))
+    return list(_call_api(client, "GET", DISKS, node))
 
 
 def release_reserve(client: Client, node: str, *, dry_run: bool = False) -> int:
     """Free the part of a host's reserve that is for repairs, and return its bytes."""
-    return int(_call(client, "POST", f"{DISKS}/release", node, dry_run=dry_run)["Freed"])
+    return int(_call_api(client, "POST", f"{DISKS}/release", node, dry_run=dry_run)["Freed"])
 
 
 def plan_prune(
@@ -42,7 +42,7 @@ def plan_prune(
         raise ClientError("to delete a last copy, name its volume or its id")
     may_go = {MOVED: True, REPLACED: is_named, LAST_COPY: last_copy}  # replaced data has writes that no backup has
     plan = PrunePlan([], [])
-    for copy in _call(client, "GET", COPIES, node):
+    for copy in _call_api(client, "GET", COPIES, node):
         if volume in (None, copy["Volume"]) and (ids is None or copy["ID"] in ids):
             (plan.delete if may_go.get(copy["Standing"]) else plan.keep).append(copy)
     return plan
@@ -50,10 +50,10 @@ def plan_prune(
 
 def delete_copy(client: Client, copy: Json) -> None:
     """Delete a copy of a plan. The manager refuses one that has become the last copy since."""
-    _call(client, "DELETE", join_path(COPIES, copy["ID"]), copy["NodeID"], last_copy=copy["Standing"] == LAST_COPY)
+    _call_api(client, "DELETE", join_path(COPIES, copy["ID"]), copy["NodeID"], last_copy=copy["Standing"] == LAST_COPY)
 
 
-def _call(client: Client, method: str, path: str, node: str | None, **query: object) -> Any:
+def _call_api(client: Client, method: str, path: str, node: str | None, **query: object) -> Any:
     if node == "":
         raise ClientError("the host's name is empty")
     try:

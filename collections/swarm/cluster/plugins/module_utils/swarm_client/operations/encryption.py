@@ -14,23 +14,23 @@ PATH = "/swarm-agent/v1/encryption"
 PROGRESS = 10.0  # seconds between the lines of a wait
 
 
-def public(addresses: Iterable[str]) -> list[str]:
+def select_public(addresses: Iterable[str]) -> list[str]:
     """Return the public IP addresses among these. Interface names are skipped."""
     return [address for address in addresses if is_public(address)]
 
 
-def of_new_cluster(chosen: bool | None, addresses: Iterable[str]) -> bool | None:
+def choose_initial_setting(chosen: bool | None, addresses: Iterable[str]) -> bool | None:
     """Return the setting for a new cluster with these data path addresses. None selects the agent's default."""
-    return True if chosen is None and public(addresses) else chosen
+    return True if chosen is None and select_public(addresses) else chosen
 
 
-def exposure(report: Json, addresses: Iterable[str]) -> str:
+def describe_exposure(report: Json, addresses: Iterable[str]) -> str:
     """Return a warning if hosts at these addresses would use the internet unencrypted, or "".
 
     If the user has turned encryption off, the warning covers only new hosts."""
     members = {node["Address"] for node in report["Nodes"]}
     hosts = members | set(addresses)
-    exposed = public(sorted(hosts - members if report["Setting"] else hosts))
+    exposed = select_public(sorted(hosts - members if report["Setting"] else hosts))
     if report["Setting"] == "on" or len(hosts) < 2 or not exposed:
         return ""
     return (

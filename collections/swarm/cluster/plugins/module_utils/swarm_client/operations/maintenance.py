@@ -8,8 +8,8 @@ from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
-from ..resources.routes import route_list
-from ..resources.volumes import level_of
+from ..resources.routes import read_routes
+from ..resources.volumes import read_feature_level
 from ..rules.remedies import Action
 
 PATH = "/swarm-agent/v1/maintenance"
@@ -27,7 +27,7 @@ _STORED = "the change is stored, and each router applies it as soon as it can; `
 
 def read_maintenance(client: Client, stack: str) -> Json:
     """Return the stack's state. A cluster of an earlier release has no maintenance mode."""
-    return dict(client.get(join_path(PATH, stack))) if level_of(client) >= LEVEL else OFF
+    return dict(client.get(join_path(PATH, stack))) if read_feature_level(client) >= LEVEL else OFF
 
 
 def build_settings(allow: Sequence[str], retry_after: int, page: str) -> Json:
@@ -38,7 +38,7 @@ def build_settings(allow: Sequence[str], retry_after: int, page: str) -> Json:
 
 def start_maintenance(client: Client, stack: str, settings: Json, user: str, dry_run: bool = False) -> Json:
     """Store the settings in place of earlier ones, and return the new state."""
-    if level_of(client) < LEVEL:
+    if read_feature_level(client) < LEVEL:
         raise ClientError(f"maintenance mode needs release 0.8 on all hosts; upgrade them with {Action.UPGRADE()}")
     return dict(client.post(join_path(PATH, stack), {"Settings": settings, "User": user, "DryRun": dry_run}))
 
@@ -66,7 +66,7 @@ def list_router_warnings(routers: list[Json]) -> list[str]:
 def await_routers(client: Client, timeout: float) -> Json:
     """Wait until each router that is up serves the stored state, and return the routes and routers."""
     for _waited in poll(timeout):
-        listed = read_patiently(lambda: route_list(client), _STORED)
+        listed = read_patiently(lambda: read_routes(client), _STORED)
         lagging = list_lagging_routers(listed["Routers"])
         if not lagging:
             break

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ..api import polling
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError, Kind
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..resources.backup_jobs import STATE, Backup
-from ..rules.remedies import PROTECTION_PAGE, verb
+from ..rules.remedies import PROTECTION_PAGE, advise_verb
 
 PATH = "/swarm-agent/v1/offsite"
 POLL = 0.3  # seconds
@@ -82,13 +82,13 @@ def read_status(client: Client) -> Status:
     """Return the status. For an agent before 0.7, the error has the kind UNKNOWN_ROUTE."""
     if (found := client.find(PATH)) is None:
         raise ClientError("an off-site copy needs release 0.7", remedy="upgrade the agents", kind=Kind.UNKNOWN_ROUTE)
-    return parse(Status, found)
+    return parse_answer(Status, found)
 
 
 def set_repository(client: Client, repository: str, keys: str, password: str, *, dry_run: bool = False) -> Change:
     """Test the repository and the permissions of its keys, and store both."""
     request = {"Repository": repository, "Keys": keys, "Password": password, "DryRun": dry_run}
-    return parse(Change, client.post(PATH, request))
+    return parse_answer(Change, client.post(PATH, request))
 
 
 def start_sync(client: Client, *, init: bool = False, resume: bool = False) -> None:
@@ -96,7 +96,7 @@ def start_sync(client: Client, *, init: bool = False, resume: bool = False) -> N
     client.post(f"{PATH}/sync", {"Init": init, "Resume": resume})
 
 
-def turn_off(client: Client) -> None:
+def disable_copy(client: Client) -> None:
     """Turn the off-site copy off. Existing backups stay in the repository."""
     client.delete(PATH)
 
@@ -105,7 +105,7 @@ def await_results(client: Client, timeout: float = FOREVER, tell: Tell = ignore)
     """Wait until each copy is up to date or `failing`, and return the status.
 
     The volumes are copied after the cluster's state, so a failure of the state's copy ends the wait."""
-    remedy, told, last_busy = f"the copy continues, see {verb('offsite status')}", set[str](), 0.0
+    remedy, told, last_busy = f"the copy continues, see {advise_verb('offsite status')}", set[str](), 0.0
     for waited in poll(timeout, POLL):
         status = read_patiently(lambda: read_status(client), remedy)
         if not status.repository:

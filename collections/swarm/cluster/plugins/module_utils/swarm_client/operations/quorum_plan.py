@@ -10,8 +10,8 @@ import datetime
 from collections.abc import Mapping, Sequence
 
 from ..api.answers import Json
-from ..rules.remedies import DISASTERS_PAGE, Action, verb
-from ..rules.words import age_text
+from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
+from ..rules.words import format_age
 from .recovery_plan import describe_backup
 
 FORCE, RESUME, FORGET = "force", "resume", "forget"
@@ -27,7 +27,7 @@ class Refusal(Exception):
         self.worker = worker
 
 
-def plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
+def make_plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
     """Plan the recovery of the quorum. filter/quorum_plan.yml describes the result.
 
     `addresses` has each host of the inventory, and `reports` the hosts that answer. With `agreed`, the result may lose
@@ -181,7 +181,7 @@ class Survey:
         ]
         staying = [node for node in best["Nodes"] if node["ID"] in self.alive and node["ID"] != best["NodeID"]]
         term, index = _read_position(best)
-        age = age_text(_count_seconds_since(best["ChangedAt"], best["Now"]))
+        age = format_age(_count_seconds_since(best["ChangedAt"], best["Now"]))
         lines = [
             f"{host} becomes the only manager. It has the newest state (term {term}, index {index}), last changed "
             f"{age} ago."
@@ -305,7 +305,8 @@ def _find_kept_nodes(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str
             found[node["ID"]] = (
                 f"Node {name} stays, and its volumes WAIT ({', '.join(sorted(it['Name'] for it in own))}): no survivor "
                 f"meets {' and '.join(constraints)}. Give it a new server with "
-                f"{Action.REPLACE_HOST(name)}, or change the constraints and run {verb(f'volume recover {name}')}."
+                f"{Action.REPLACE_HOST(name)}, "
+                f"or change the constraints and run {advise_verb(f'volume recover {name}')}."
             )
     return found
 

@@ -8,11 +8,11 @@ from typing import Any
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..resources.health import problems, short_by_drains
-from ..resources.routes import find_floating_problems, router_problem, routers_of
-from ..resources.volumes import managed_volumes
+from ..resources.routes import describe_router_problem, find_floating_problems, read_routers
+from ..resources.volumes import list_managed_volumes
 
 
-def look(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple[int, list[str]]]:
+def check_health(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple[int, list[str]]]:
     """Check once and return (healthy, (node count, problems)). A failed request counts as a problem.
 
     `params` are the options of swarm_ready.
@@ -20,13 +20,13 @@ def look(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple[int, li
     try:
         nodes = client.get("/nodes")
         services = client.get("/services", status=True) if params["services"] else []
-        routers = routers_of(client, nodes) if params.get("routers") else []
-        volumes = managed_volumes(client) if services and params.get("drained_slots") else []
+        routers = read_routers(client, nodes) if params.get("routers") else []
+        volumes = list_managed_volumes(client) if services and params.get("drained_slots") else []
         floating = find_floating_problems(client, params.get("floating_addresses") or [])
     except ClientError as error:
         return False, (0, [str(error)])
     ignored = [*params.get("ignore_services", ()), *short_by_drains(nodes, services, volumes)]
     found = problems(nodes, services, params["nodes"], ignored, params.get("managers", True)) + floating
     chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
-    found += filter(None, map(router_problem, chosen))
+    found += filter(None, map(describe_router_problem, chosen))
     return not found, (len(nodes), found)

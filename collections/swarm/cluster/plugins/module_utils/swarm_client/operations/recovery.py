@@ -20,8 +20,8 @@ from ..resources import image_copies, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, service_summary, update_spec
 from ..resources.patch import labels_of, read
-from ..resources.volumes import path_of
-from ..rules.remedies import Action, verb
+from ..resources.volumes import make_volume_path
+from ..rules.remedies import Action, advise_verb
 from . import offsite, recovery_plan, restore_plan, volume_changes, volume_recovery
 from .recovery_plan import CONSTRAINTS, is_lost, is_worse
 from .volume_recovery import LostVolume
@@ -61,7 +61,7 @@ class Recovery:
         """Return what `run` would do. Hosts read the repositories for it, and nothing else changes."""
         lost = self._await_loss()
         services, living = self._client.get("/services"), self._list_living_nodes()
-        managed = {volume["Name"] for volume in volumes.managed_volumes(self._client)}
+        managed = {volume["Name"] for volume in volumes.list_managed_volumes(self._client)}
         entries, tied, notes = [], [], []
         for node in lost:
             entries += self._plan_volumes(node)
@@ -138,7 +138,7 @@ class Recovery:
             raise ClientError(f"{names} is not down, so nothing was changed. {advice}") from None
         removed = {
             it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
-            for it in volumes.managed_volumes(self._client)
+            for it in volumes.list_managed_volumes(self._client)
         }
         known = removed | listed
         self._hostnames |= {node_id: node["hostname"] for node_id, node in known.items()}
@@ -147,7 +147,7 @@ class Recovery:
     def _read_cluster_plan(self, lost: Json, target: str) -> list[LostVolume]:
         """Return the leader's plan. Retry while other hosts still consider the lost host alive."""
         for _waited in poll(self._patience, POLL):
-            if not volumes.owned_by(self._client, lost["id"]):
+            if not volumes.list_owned_volumes(self._client, lost["id"]):
                 return []
             try:
                 return volume_recovery.read_plan(self._client, lost["id"], target, allow_mix=self._allow_mix)
@@ -184,32 +184,32 @@ class Recovery:
     def _refuse_own_data(self, lost: Json, successor: Json, adopted: set[str]) -> None:
         """Refuse to replace data of the successor that the cluster does not recognize as a volume's current data."""
         refusals, host = [], successor["hostname"]
-        for volume in volumes.owned_by(self._client, lost["id"]):
+        for volume in volumes.list_owned_volumes(self._client, lost["id"]):
             name = volume["Name"]
             has_data = any(it["NodeID"] == successor["id"] and not it.get("ID") for it in volume["Copies"])
             if has_data and name not in adopted:
-                adopt = verb(f"volume adopt {name} {host} --force")
+                adopt = advise_verb(f"volume adopt {name} {host} --force")
                 refusals.append(
                     f"{host} has data of volume {name}, which may be newer than any backup. To keep it, run {adopt}."
                 )
         if refusals:
-            recover = verb(f"volume recover {lost['id']}")
+            recover = advise_verb(f"volume recover {lost['id']}")
             raise ClientError(
                 "\n".join([*refusals, f"To restore the backups instead, run {recover}. Then run this again."])
             )
 
     def _find_imageless_services(self) -> dict[str, str]:
-        if volumes.level_of(self._client) < _IMAGE_LEVEL:
+        if volumes.read_feature_level(self._client) < _IMAGE_LEVEL:
             return {}
         images = image_copies.await_copies(self._client, self._patience, lambda image: image["State"] == "checking")
-        return recovery_plan.without_images(images, self._client.get("/services"))
+        return recovery_plan.find_imageless_services(images, self._client.get("/services"))
 
     # --- changing ----------------------------------------------------------------------------------------------------
 
     def _restore_volume(self, volume: Json) -> None:
         """Restore one volume. The generation ties the request to the lost data; the owner's return cancels it."""
         name = volume["name"]
-        present = self._client.get(path_of(name))
+        present = self._client.get(make_volume_path(name))
         if present["State"] != "unavailable":
             raise ClientError(f"the owner of volume {name} is not lost any more, so its data was not replaced")
         backup = None if volume["intact"] else Backup(volume["backup"])
@@ -298,7 +298,7 @@ class Recovery:
         if not lost["role"]:
             return
         path = f"/nodes/{lost['id']}"
-        owned = {volume["Name"] for volume in volumes.owned_by(self._client, lost["id"])}
+        owned = {volume["Name"] for volume in volumes.list_owned_volumes(self._client, lost["id"])}
         if owned and owned <= set(abandoned):
             consent = {volumes.LABEL: volumes.ABANDON}
             update_spec(self._client, path, lambda spec: {**spec, "Labels": (spec.get("Labels") or {}) | consent})
@@ -311,7 +311,7 @@ class Recovery:
         """Wait for the tasks, and say what is left to do. An interrupted run may have restored other volumes."""
         of_backups = self._renew_backups() if self.actions else []
         imageless = self._find_imageless_services()
-        listed = volumes.managed_volumes(self._client)
+        listed = volumes.list_managed_volumes(self._client)
         waiting = [volume for volume in listed if volume["State"] == "unavailable"]
         able = [it["Name"] for it in listed if it not in waiting and imageless.keys().isdisjoint(it["Services"])]
         own = [volume["name"] for volume in restored if volume["name"] in able]
@@ -320,9 +320,10 @@ class Recovery:
             f"Volume {it['name']} is on {it['host']}, with {recovery_plan.describe_backup(it)}." for it in restored
         ]
         lines += [
-            f"Volume {it['Name']} has no data, and its tasks wait. See {verb('volume recover ' + it['NodeID'])}."
+            f"Volume {it['Name']} has no data, and its tasks wait. See {advise_verb('volume recover ' + it['NodeID'])}."
             if it["Services"]
-            else f"Volume {it['Name']} has no data, and no service uses it. See {verb('volume inspect ' + it['Name'])}."
+            else f"Volume {it['Name']} has no data, and no service uses it. "
+            f"See {advise_verb('volume inspect ' + it['Name'])}."
             for it in waiting
         ]
         lines += recovery_plan.describe_lost_images(imageless)
@@ -335,12 +336,13 @@ class Recovery:
         self.warnings += [*failed, *blocked]
         lines += [f"Service {name} cannot run until you change its constraints." for name in stuck]
         lines += [
-            f"Service {it['name']} has {it['running']} of {it['desired']} tasks; see {verb('explain ' + it['name'])}."
+            f"Service {it['name']} has {it['running']} of {it['desired']} tasks; "
+            f"see {advise_verb('explain ' + it['name'])}."
             for it in short
         ]
         return {
             "plan": plan,
-            "projects": recovery_plan.projects_of(imageless),
+            "projects": recovery_plan.list_projects(imageless),
             "waiting": [volume["Name"] for volume in waiting],
             "services": sorted({*excused, *(it["name"] for it in short)}),
             "lines": lines + of_backups,
@@ -351,20 +353,20 @@ class Recovery:
 
         A failure is only reported. This is skipped during a cluster restore, which turns backups on later."""
         try:
-            if restore_plan.progress_in(labels_of(self._client.get("/swarm"))):
+            if restore_plan.read_progress(labels_of(self._client.get("/swarm"))):
                 return []
-            self._client.get(path_of(STATE, "backups"))
+            self._client.get(make_volume_path(STATE, "backups"))
         except ApiError:  # state backups are off, or the cluster is too old for them
             return []
         try:
             Jobs(self._client, min(STATE_TIMEOUT, self._timeout)).run(STATE, "backups", {})
             lines = ["A new state backup has the current nodes."]
         except ClientError as error:
-            lines = [f"The new state backup failed: {error.reason}. Try again with {verb('state backup')}."]
+            lines = [f"The new state backup failed: {error.reason}. Try again with {advise_verb('state backup')}."]
         with contextlib.suppress(ClientError):
             if failing := [copy.volume for copy in offsite.read_status(self._client).failing]:
                 lines.append(
-                    f"The off-site copy of {', '.join(failing)} is not up to date; run {verb('offsite sync')}."
+                    f"The off-site copy of {', '.join(failing)} is not up to date; run {advise_verb('offsite sync')}."
                 )
         return lines
 

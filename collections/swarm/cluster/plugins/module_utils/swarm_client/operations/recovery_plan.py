@@ -13,7 +13,7 @@ from ..api.answers import Json
 from ..resources.backup_jobs import Backup
 from ..resources.patch import labels_of, read
 from ..rules.remedies import DISASTERS_PAGE, Action
-from ..rules.words import age_text, moment_text, parse_stamp
+from ..rules.words import format_age, format_stamp, parse_stamp
 from .volume_recovery import LostVolume, Way
 
 CONSTRAINTS = "TaskTemplate.Placement.Constraints"
@@ -186,7 +186,7 @@ def is_worse(entry: Json, other: Json) -> bool:
     return not other["problem"] and bool(entry["problem"] or list(entry["order"]) < list(other["order"]))
 
 
-def without_images(images: Iterable[Json], services: Iterable[Json]) -> dict[str, str]:
+def find_imageless_services(images: Iterable[Json], services: Iterable[Json]) -> dict[str, str]:
     """Map each service whose built image or content no host has to its project, or to "" if it has none."""
     names = {name for image in images if image["State"] == "missing" for name in image["Services"]}
     return {it["Spec"]["Name"]: labels_of(it).get(_STACK, "") for it in services if it["Spec"]["Name"] in names}
@@ -214,7 +214,7 @@ def make_plan(
         "nodes": [{key: node[key] for key in ("id", "hostname", "role")} for node in nodes],
         "volumes": volumes,
         "services": services,
-        "projects": projects_of(imageless),
+        "projects": list_projects(imageless),
         "refusals": [] if abandon else _list_refusals(volumes, services),
         "lines": lines,
     }
@@ -240,9 +240,9 @@ def list_setbacks(volumes: Iterable[Json], agreed: Json) -> list[str]:
         if before is None:
             found.append(f"volume {volume['name']} was not in the plan")
         elif is_worse(volume, before):
-            now = volume["problem"] or f"its newest reachable backup is from {moment_text(volume['time'])}"
+            now = volume["problem"] or f"its newest reachable backup is from {format_stamp(volume['time'])}"
             promised = (
-                describe_backup(before) if before.get("intact") else f"the backup of {moment_text(before['time'])}"
+                describe_backup(before) if before.get("intact") else f"the backup of {format_stamp(before['time'])}"
             )
             found.append(f"volume {volume['name']} cannot get {promised}: {now}")
     return found
@@ -278,10 +278,10 @@ def describe_backup(volume: Json) -> str:
     """Describe the data that a volume gets."""
     if volume.get("intact"):
         return f"the data that {volume['host']} has"
-    return f"backup {volume['backup'][:8]} of {moment_text(volume['time'])} ({age_text(volume['age'])} old)"
+    return f"backup {volume['backup'][:8]} of {format_stamp(volume['time'])} ({format_age(volume['age'])} old)"
 
 
-def projects_of(imageless: dict[str, str]) -> list[str]:
+def list_projects(imageless: dict[str, str]) -> list[str]:
     """Return the projects that need a deployment."""
     return sorted(set(imageless.values()) - {""})
 
@@ -291,7 +291,7 @@ def describe_lost_images(imageless: dict[str, str]) -> list[str]:
     lines = [
         f"Project {project} needs `swarm deploy`: no host has the built image or the files of "
         f"{', '.join(sorted(name for name, its in imageless.items() if its == project))}."
-        for project in projects_of(imageless)
+        for project in list_projects(imageless)
     ]
     if lines:
         lines.append(f"  If you had loaded an image by hand, load it again first: {Action.LOAD_IMAGE('IMAGE')}")

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from ..api.answers import Json
 from ..rules.address_choice import is_address
-from ..rules.remedies import DISASTERS_PAGE, Action, verb
+from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
 from . import encryption
 from .recovery_plan import describe_backup, describe_lost_images
 from .volume_recovery import advise_mix, advise_skipped
@@ -38,13 +38,13 @@ class Progress(NamedTuple):
         return " ".join(self)
 
 
-def progress_in(labels: Mapping[str, str]) -> Progress | None:
+def read_progress(labels: Mapping[str, str]) -> Progress | None:
     """Return the progress of an unfinished restore, or None if there is none."""
     words = labels.get(LABEL, "").split()
     return Progress(*words) if len(words) == len(Progress._fields) else None
 
 
-def later_backups(newest: Json, progress: Progress | None) -> list[str]:
+def describe_later_backups(newest: Json, progress: Progress | None) -> list[str]:
     """Return evidence that the original cluster has run since the restore began.
 
     A paused cluster writes no state backup to the repository, so a new backup must be the original's."""
@@ -56,7 +56,7 @@ def later_backups(newest: Json, progress: Progress | None) -> list[str]:
     ]
 
 
-def strangers(hosts: Sequence[Json], node_ids: Sequence[str]) -> list[str]:
+def find_foreign_hosts(hosts: Sequence[Json], node_ids: Sequence[str]) -> list[str]:
     """Return the hosts that are in a cluster, but are not among these nodes of an unfinished restore."""
     members = [host for host in hosts if host["local_state"] not in ("absent", "inactive")]
     ours = {*node_ids, ""} if node_ids else set()  # a host that still joins has no id
@@ -97,7 +97,7 @@ def make_plan(
         "newest": saved["Newest"]["ID"],
         "cluster_id": contents["ClusterID"],
         "is_copy": contents["IsCopy"],
-        "encrypted": contents["Encrypted"] or bool(encryption.public(addresses)),
+        "encrypted": contents["Encrypted"] or bool(encryption.select_public(addresses)),
         "variables": _derive_variables(contents),
         "successors": {node_id: host["hostname"] for node_id, host in heirs.items()},
         "volumes": volumes,
@@ -108,7 +108,7 @@ def make_plan(
             *_describe_hosts(contents["Hosts"], hosts, heirs),
             *map(_describe_volume, volumes),
             *_describe_sets(contents["Volumes"], allow_mix),
-            *unknown_lines(contents["UnknownVolumes"]),
+            *describe_unknown_volumes(contents["UnknownVolumes"]),
             *(
                 f"Volumes that are newer than the state backup may be missing here: {why}"
                 for why in contents["Unlisted"]
@@ -187,7 +187,7 @@ def _describe_sets(volumes: Sequence[Json], allow_mix: bool) -> Iterator[str]:
             yield f"Warning: volume {volume['Name']}: {advise_skipped(volume['Note'])}."
 
 
-def unknown_lines(names: Sequence[str]) -> list[str]:
+def describe_unknown_volumes(names: Sequence[str]) -> list[str]:
     """Return lines about volumes that exist only in the repository.
 
     Their passwords are not in the state, so they cannot be read. They do not block the restore, because the repository
@@ -200,9 +200,9 @@ def unknown_lines(names: Sequence[str]) -> list[str]:
           for it in names),
         "  A deployment starts such a volume EMPTY. To get its data back, deploy with its former backup password, and "
         "run these commands before clients write to it:",
-        f"    {verb(f'volume backup {name}')} and {verb('offsite sync')}, if its repository is cluster",
-        f"    {verb(f'volume backups {name}')}",
-        f"    {verb(f'volume restore {name} ID')}, with the newest backup that is marked as earlier data",
+        f"    {advise_verb(f'volume backup {name}')} and {advise_verb('offsite sync')}, if its repository is cluster",
+        f"    {advise_verb(f'volume backups {name}')}",
+        f"    {advise_verb(f'volume restore {name} ID')}, with the newest backup that is marked as earlier data",
     ]  # fmt: skip
 
 
@@ -219,7 +219,7 @@ def _describe_access(contents: Json, now: float) -> Iterator[str]:
         rights = ", ".join([*grant.get("Stacks", ()), *grant.get("Allow", ())])
         yield f"Access key {key['Name']} can log in, with the role {grant.get('Role', 'view')} for {rights}."
     if keys:
-        yield f"  If you removed a key after the state backup, remove it again: {verb('access rm NAME')}"
+        yield f"  If you removed a key after the state backup, remove it again: {advise_verb('access rm NAME')}"
     if contents["PageTokens"]:
         yield f"These tokens of the web page are valid: {', '.join(contents['PageTokens'])}."
 
@@ -231,7 +231,9 @@ def _list_notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[s
     if contents["Names"] and not any(host["router"] for host in hosts):
         yield "No new host is a router, so no site is served."
     for name in (it for it in contents["Names"] if 0 < it["NotAfter"] < now):
-        yield f"The certificate of {name['Name']} has expired. See {verb('route ls')} afterwards for its renewal."
+        yield (
+            f"The certificate of {name['Name']} has expired. See {advise_verb('route ls')} afterwards for its renewal."
+        )
     for host in hosts:
         for subnet in (it for it in contents["Subnets"] if _is_in_subnet(host["address"], it)):
             yield f"{host['hostname']} has an address in {subnet}, which a network of the cluster uses too."
@@ -271,7 +273,7 @@ def _list_losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
     return [*found, advice] if found else []
 
 
-def name_lines(found: Mapping[str, Sequence[str]], hosts: Sequence[Json]) -> list[str]:
+def describe_dns_changes(found: Mapping[str, Sequence[str]], hosts: Sequence[Json]) -> list[str]:
     """Return a line for each name that must change in DNS. `found` has the names' current addresses."""
     routers = [host for host in hosts if host["router"]]
     floating = sorted({host["floating"].partition("/")[0] for host in routers} - {""})

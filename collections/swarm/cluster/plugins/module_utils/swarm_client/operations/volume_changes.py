@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..resources import volumes
 from ..resources.backup_jobs import START_WITHIN
-from ..resources.volumes import path_of
-from ..rules.remedies import verb
-from ..rules.words import age_text
+from ..resources.volumes import make_volume_path
+from ..rules.remedies import advise_verb
+from ..rules.words import format_age
 
 POLL = 0.3  # seconds
 PROBLEM_FOR = 120.0  # seconds; a new owner reports a problem until the old container has stopped
@@ -58,7 +58,7 @@ class Volume:
     backup_warning: str = ""
 
 
-def adopt(
+def adopt_volume(
     client: Client,
     name: str,
     node: str,
@@ -73,24 +73,26 @@ def adopt(
     it whenever the user has agreed to a plan."""
     consent = {"Force": force} if generation is None else {"Force": force, "Generation": generation}
     consent |= {"AllowMix": True} if allow_mix else {}
-    return parse(Volume, client.post(path_of(name, "adopt"), {"Node": node, "Copy": copy, "Empty": empty, **consent}))
+    return parse_answer(
+        Volume, client.post(make_volume_path(name, "adopt"), {"Node": node, "Copy": copy, "Empty": empty, **consent})
+    )
 
 
 def start_move(client: Client, name: str, node: str) -> Volume:
     """Start a move. Without `node`, the leader chooses the target. A move to the owner changes nothing."""
-    return parse(Volume, client.post(path_of(name, "move"), {"Node": node}))
+    return parse_answer(Volume, client.post(make_volume_path(name, "move"), {"Node": node}))
 
 
 def cancel_move(client: Client, name: str) -> Volume:
     """Abort the running move."""
-    return parse(Volume, client.delete(path_of(name, "move")))
+    return parse_answer(Volume, client.delete(make_volume_path(name, "move")))
 
 
 def _read_volume(client: Client, name: str, action: str = "") -> Json:
     """Read a route of the volume during a wait. The answer is empty once the volume is gone."""
     path, remedy = (
-        path_of(name, action),
-        f"the operation continues in the cluster, see {verb(f'volume inspect {name}')}",
+        make_volume_path(name, action),
+        f"the operation continues in the cluster, see {advise_verb(f'volume inspect {name}')}",
     )
     return read_patiently(lambda: client.find(path), remedy) or {}
 
@@ -98,7 +100,7 @@ def _read_volume(client: Client, name: str, action: str = "") -> Json:
 def _poll_volume(client: Client, name: str, timeout: float) -> Iterator[tuple[float, Volume | None]]:
     for waited in poll(timeout, POLL):
         found = _read_volume(client, name)
-        yield waited, parse(Volume, found) if found else None
+        yield waited, parse_answer(Volume, found) if found else None
 
 
 def follow_move(client: Client, name: str, started: Move) -> Iterator[Move]:
@@ -111,7 +113,7 @@ def follow_move(client: Client, name: str, started: Move) -> Iterator[Move]:
     if last is None or last.id != started.id:
         raise ClientError(
             "the move's result is unknown, because the volume has changed again",
-            remedy=f"see {verb(f'volume inspect {name}')}",
+            remedy=f"see {advise_verb(f'volume inspect {name}')}",
         )
     if last.error:
         raise ClientError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
@@ -138,7 +140,7 @@ def await_arrival(client: Client, wanted: Volume, timeout: float = FOREVER) -> V
 def await_group(client: Client, volume: Volume, timeout: float = FOREVER) -> list[Volume]:
     """Wait for the other volumes of this volume's last move. Returns all volumes of that move."""
     move_id = volume.last_move.id if volume.last_move is not None else None
-    listed = [parse(Volume, found) for found in volumes.managed_volumes(client)]
+    listed = [parse_answer(Volume, found) for found in volumes.list_managed_volumes(client)]
     group = [it for it in listed if it.name == volume.name or (it.last_move is not None and it.last_move.id == move_id)]
     return [await_arrival(client, it, timeout) if it.state == "arriving" else it for it in group]
 
@@ -173,7 +175,7 @@ def require_tasks(
             if waited > QUIET_FOR and reason not in told:
                 told.add(reason)
                 tell(f"waiting: {reason}")
-    raise ClientError(f"{done}, but after {age_text(timeout)} {'; '.join(starting)}")
+    raise ClientError(f"{done}, but after {format_age(timeout)} {'; '.join(starting)}")
 
 
 def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple[list[str], list[str]]:
@@ -181,10 +183,10 @@ def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple
     reasons of the tasks that have failed or are late, and those of the tasks that wait for a user."""
     for _waited in poll(timeout, POLL):
         outlooks = {}
-        listed = volumes.managed_volumes(client) if names else []
+        listed = volumes.list_managed_volumes(client) if names else []
         for volume in (it for it in listed if it["Name"] in names):
             if volume["State"] in volumes.PASSING and not volume.get("Problem"):
-                outlooks[volumes.volume_status(volume)] = STARTING
+                outlooks[volumes.describe_volume_state(volume)] = STARTING
             else:
                 outlooks |= _read_outlooks(_read_volume(client, volume["Name"], "backups"))
         if STARTING not in outlooks.values():

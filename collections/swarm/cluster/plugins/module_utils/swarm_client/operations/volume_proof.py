@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
 from ..resources import backup_jobs
 from ..resources.backup_jobs import Backup, Jobs, Started
-from ..resources.volumes import path_of
-from ..rules.remedies import Action, verb
+from ..resources.volumes import make_volume_path
+from ..rules.remedies import Action, advise_verb
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Proof:
 
 def has_backup(client: Client, name: str) -> bool:
     """Return whether the volume has a backup to prove. Raises ClientError."""
-    if (health := client.find(path_of(name, "proof"))) is None:
+    if (health := client.find(make_volume_path(name, "proof"))) is None:
         raise ClientError(
             "this host's agent is too old for proofs (restore tests)", remedy=f"upgrade it with {Action.UPGRADE()}"
         )
@@ -49,12 +49,14 @@ def start_proof(jobs: Jobs, name: str, node: str) -> Started:
 
 def await_proof(jobs: Jobs, name: str, run: str) -> Proof:
     """Wait until a proof has ended, and report each of its phases. Raises ClientError."""
-    phase, remedy = "", f"see {verb(f'volume verify {name} --last')}"
+    phase, remedy = "", f"see {advise_verb(f'volume verify {name} --last')}"
     for _waited in poll(jobs.timeout, backup_jobs.POLL):
-        health = read_patiently(lambda: jobs.client.get(path_of(name, "proof")), f"the proof may still run, {remedy}")
+        health = read_patiently(
+            lambda: jobs.client.get(make_volume_path(name, "proof")), f"the proof may still run, {remedy}"
+        )
         last, running = health.get("Last") or {}, health.get("Run") or {}
         if last.get("Run") == run:
-            return parse(Proof, last)
+            return parse_answer(Proof, last)
         if running.get("ID") != run:
             raise ClientError(
                 "the proof's result is not known; the volume or its repository has changed", remedy=remedy

@@ -6,7 +6,7 @@ import enum
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from ..api.answers import parse
+from ..api.answers import parse_answer
 from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError
 from ..resources import volumes
@@ -85,7 +85,7 @@ def read_plan(client: Client, lost: str, target: str = "", *, allow_mix: bool = 
     together get their newest complete set, or with `allow_mix` each its newest backup."""
     plan = []
     for found in client.get(join_path("/swarm-agent/v1/recovery", lost), node=target, allow_mix=allow_mix or None):
-        entry = parse(LostVolume, found)
+        entry = parse_answer(LostVolume, found)
         problem = advise_mix(entry.mix) or entry.problem
         warnings = (*entry.warnings, advise_skipped(entry.note)) if entry.note else entry.warnings
         plan.append(replace(entry, problem=problem, warnings=warnings, allow_mix=allow_mix))
@@ -120,7 +120,7 @@ def search_backups(
 
 def await_earlier_restore(jobs: Jobs, name: str) -> None:
     """Wait for the restore that an interrupted run has left."""
-    job = jobs.client.get(volumes.path_of(name, "backups")).get("Job") or {}
+    job = jobs.client.get(volumes.make_volume_path(name, "backups")).get("Job") or {}
     if job.get("Action") == "restore":
         jobs.await_outcome(name, job["ID"])
 
@@ -137,11 +137,13 @@ def recover_volume(jobs: Jobs, lost: str, entry: LostVolume, *, wait: bool = Tru
         if entry.way is Way.RESTORE:
             jobs.run(name, "restore", {**request, "ReplaceGeneration": entry.generation, "AllowMix": entry.allow_mix})
             return
-        if all(it["Name"] != entry.dump_volume for it in volumes.managed_volumes(client)):
+        if all(it["Name"] != entry.dump_volume for it in volumes.list_managed_volumes(client)):
             jobs.run(name, "restore", {**request, "To": entry.dump_volume})
             _check_still_lost(client, lost, entry)
     empty = entry.way is Way.EMPTY
-    adopted = volume_changes.adopt(client, name, entry.node_id, empty=empty, force=empty, generation=entry.generation)
+    adopted = volume_changes.adopt_volume(
+        client, name, entry.node_id, empty=empty, force=empty, generation=entry.generation
+    )
     if wait:
         volume_changes.await_arrival(client, adopted, jobs.timeout)
 

@@ -18,13 +18,13 @@ from ..rules.remedies import Action
 
 def plan_restore(jobs: Jobs, name: str, request: Json) -> RestorePlan:
     """Return what the restore would do. Raises ClientError if a service would run on data of different times."""
-    if request.get("Together") and volumes.level_of(jobs.client) < TOGETHER_LEVEL:
+    if request.get("Together") and volumes.read_feature_level(jobs.client) < TOGETHER_LEVEL:
         raise ClientError(
             "--together needs release 0.8 on all hosts",
             remedy=f"run {Action.UPGRADE()}; or stop the service, restore each volume, and start it again",
         )
     is_alone = request.get("To") or request.get("AllowMix")
-    partners = () if is_alone else jobs.client.get(volumes.path_of(name, "backups")).get("Partners", ())
+    partners = () if is_alone else jobs.client.get(volumes.make_volume_path(name, "backups")).get("Partners", ())
     _refresh_partners(jobs, partners, request)
     plan = jobs.plan_restore(name, {**request, "Snapshot": _resolve_term(jobs, name, partners, request["Snapshot"])})
     if plan.mix:
@@ -38,10 +38,10 @@ def _resolve_term(jobs: Jobs, name: str, partners: Sequence[str], term: str) -> 
         own = backup_lists.read_list(jobs.client, name)
         theirs = [backup_lists.read_list(jobs.client, partner).by_job for partner in partners]
         complete = tuple(it for it in own.backups if all(it.json["Job"] in saved for saved in theirs if saved))
-        latest = own.choose(term, ignore)
+        latest = own.choose_backup(term, ignore)
         if latest not in complete:
             with contextlib.suppress(ClientError):  # without a complete set, the leader names the mix
-                chosen = replace(own, snapshots=complete, elsewhere=()).choose(term, ignore)
+                chosen = replace(own, snapshots=complete, elsewhere=()).choose_backup(term, ignore)
                 jobs.tell(
                     f"Warning: {latest} is skipped: a volume that is backed up with {name} has no backup of that time"
                 )
@@ -52,7 +52,7 @@ def _resolve_term(jobs: Jobs, name: str, partners: Sequence[str], term: str) -> 
 def _refresh_partners(jobs: Jobs, partners: Sequence[str], request: Json) -> None:
     for partner in partners:
         try:
-            jobs.refresh(partner, request.get("Node", ""))
+            jobs.refresh_backups(partner, request.get("Node", ""))
         except JobFailed as error:
             if request.get("Together") and not request.get("Snapshot"):
                 raise
@@ -72,6 +72,6 @@ def run_restore(jobs: Jobs, name: str, request: Json, plan: RestorePlan) -> Star
 def refuse_mix(client: Client, names: Sequence[str]) -> None:
     """Raise ClientError if one of these volumes was restored without those that are saved with it."""
     for name in names:
-        if mix := (client.find(volumes.path_of(name, "backups")) or {}).get("Mix"):
+        if mix := (client.find(volumes.make_volume_path(name, "backups")) or {}).get("Mix"):
             remedy = "restore all of these volumes to the same time, or run `swarm start --allow-mix`"
             raise ClientError(f"{mix}, so nothing was started", remedy=remedy)

@@ -22,7 +22,7 @@ def set_platform(found: Translation, platform: str | None, no_build: bool) -> Tr
     if not _PLATFORM.fullmatch(platform):
         raise ClientError(f"{platform[:60]!r} is not a platform", remedy="name one, such as linux/amd64 or linux/arm64")
     if no_build:
-        raise ClientError("a platform is for builds, so it cannot go with --no-build (no_build in Ansible)")
+        raise ClientError("a platform is for builds, so it cannot be combined with --no-build (no_build in Ansible)")
     recipes = dict(found.desired["builds"])
     for digest, recipe in recipes.items():
         if not recipe["folder"] and not any(word.startswith("--platform=") for word in recipe["arguments"]):

@@ -32,8 +32,8 @@ Present = Callable[[list[str]], int]
 
 
 @contextlib.contextmanager
-def packed(subject: str, build: Build) -> Iterator[IO[bytes]]:
-    """The archive of a build's context, or of a folder."""
+def pack_context(subject: str, build: Build) -> Iterator[IO[bytes]]:
+    """Yield the archive of a build's context, or of a folder."""
     with tempfile.TemporaryFile() as archive:
         try:
             if build.context:
@@ -44,12 +44,12 @@ def packed(subject: str, build: Build) -> Iterator[IO[bytes]]:
         yield archive
 
 
-def without_endpoint() -> dict[str, str]:
-    """The environment, without what points the docker CLI at an engine."""
+def strip_endpoint_variables() -> dict[str, str]:
+    """Return the environment without the variables that point the docker CLI at an engine."""
     return {name: value for name, value in os.environ.items() if name not in ENDPOINT_VARIABLES}
 
 
-def _docker(environment: dict[str, str], *arguments: str, output: IO[bytes] | None = None) -> str:
+def _run_docker(environment: dict[str, str], *arguments: str, output: IO[bytes] | None = None) -> str:
     try:
         done = subprocess.run(
             ["docker", *arguments],
@@ -67,23 +67,23 @@ def _docker(environment: dict[str, str], *arguments: str, output: IO[bytes] | No
 
 
 class LocalEngine:
-    """It is looked for at its first use. `cluster`: the URLs of the managers, which are not this machine's engine."""
+    """This machine's engine, found at its first use. `cluster` has the managers' URLs, which do not count as local."""
 
     def __init__(self, cluster: Collection[str] = ()) -> None:
         self._cluster = cluster
 
     @cached_property
     def environment(self) -> dict[str, str]:
-        """Points the docker CLI at the engine, which has answered."""
-        environment = self._find()
+        """Return the environment that points the docker CLI at the engine, after checking that the engine answers."""
+        environment = self._find_environment()
         try:
-            _docker(environment, "version")
+            _run_docker(environment, "version")
         except ClientError as error:
             raise ClientError(f"cannot use this machine's engine: {error}\nStart it, or set {VARIABLE}.") from None
         return environment
 
-    def _find(self) -> dict[str, str]:
-        plain = without_endpoint()
+    def _find_environment(self) -> dict[str, str]:
+        plain = strip_endpoint_variables()
         if os.environ.get(VARIABLE) == "":
             raise ClientError(f"{VARIABLE} is empty; set it to an engine's URL or a Docker context, or unset it")
         if named := os.environ.get(VARIABLE):
@@ -91,27 +91,27 @@ class LocalEngine:
             variable = "DOCKER_HOST" if "://" in named else "DOCKER_CONTEXT"
             return {**plain, **(tls if named.startswith("tcp://") else {}), variable: named}
         for environment in (dict(os.environ), plain):
-            url = _docker(environment, "context", "inspect", "--format={{.Endpoints.docker.Host}}")
+            url = _run_docker(environment, "context", "inspect", "--format={{.Endpoints.docker.Host}}")
             if url not in self._cluster and not url.startswith("ssh://") and not url.endswith(SOCKET):
                 return environment
         return {**plain, "DOCKER_CONTEXT": "default"}
 
-    def docker(self, *arguments: str, output: IO[bytes] | None = None) -> str:
+    def run_docker(self, *arguments: str, output: IO[bytes] | None = None) -> str:
         """Run the docker CLI. Returns what it prints, unless that goes to `output`."""
-        return _docker(self.environment, *arguments, output=output)
+        return _run_docker(self.environment, *arguments, output=output)
 
-    def platform(self) -> str:
-        """Such as linux/arm64; "" if the engine does not answer. A plan needs no engine, and a build will say why."""
+    def read_platform(self) -> str:
+        """Return a name such as linux/arm64, or "" if the engine does not answer. A build reports that error."""
         try:
-            return self.docker("version", "--format={{.Server.Os}}/{{.Server.Arch}}")
+            return self.run_docker("version", "--format={{.Server.Os}}/{{.Server.Arch}}")
         except ClientError:
             return ""
 
-    def inspect(self, name: str) -> Json | None:
-        """The image of this name."""
+    def inspect_image(self, name: str) -> Json | None:
+        """Return the image of this name."""
         environment = self.environment
         try:
-            return dict(json.loads(_docker(environment, "image", "inspect", "--", name))[0])
+            return dict(json.loads(_run_docker(environment, "image", "inspect", "--", name))[0])
         except ClientError as error:
             if "no such image" in str(error).lower():
                 return None
@@ -119,7 +119,7 @@ class LocalEngine:
 
     def estimate_layer_limit(self, image: str, count: int) -> int:
         """Return a size in bytes that none of the image's highest `count` layers is likely to exceed."""
-        steps = self.docker("history", "--human=false", "--format={{.Size}}", image).split()  # the last step first
+        steps = self.run_docker("history", "--human=false", "--format={{.Size}}", image).split()  # the last step first
         sizes = [int(size) for size in steps if size != "0"]
         return 2 * max(sizes[:count], default=0) + TAR_HEADERS
 
@@ -128,7 +128,7 @@ class LocalEngine:
         """Yield the output of `docker save` as a temporary file, without its files of more than `limit` bytes."""
         with tempfile.TemporaryFile() as file:
             if limit is None:
-                self.docker("save", image, output=file)
+                self.run_docker("save", image, output=file)
             else:
                 self._save_small_files(image, file, limit)
             file.seek(0)
@@ -163,8 +163,8 @@ class LocalBuilder:
         self._ids = {digest: recipe["taken"]["id"] for digest, recipe in recipes.items() if "taken" in recipe}
 
     @contextlib.contextmanager
-    def upload(self, digest: str, present: Present) -> Iterator[IO[bytes]]:
-        """A named temporary file. A folder needs no engine."""
+    def pack_upload(self, digest: str, present: Present) -> Iterator[IO[bytes]]:
+        """Yield a build's upload as a named temporary file. A folder needs no engine."""
         # These are slow to load, and most deployments send nothing.
         import tarfile
 
@@ -176,10 +176,10 @@ class LocalBuilder:
             try:
                 if recipe["folder"]:
                     present([])  # an older manager says so here
-                    with packed(subject, self._builds[digest]) as archive:
+                    with pack_context(subject, self._builds[digest]) as archive:
                         write_upload(upload, b"", [archive])
                 else:
-                    self._write_image(self._image(digest), present, upload)
+                    self._write_image(self._build_image(digest), present, upload)
             except (OSError, tarfile.TarError) as error:
                 raise ClientError(f"cannot pack {subject}: {error}") from None
             yield upload
@@ -191,7 +191,9 @@ class LocalBuilder:
 
         from .builder_archive import SavedImage
 
-        diff_ids = json.loads(self._engine.docker("image", "inspect", "--format={{json .RootFS.Layers}}", image)) or []
+        diff_ids = (
+            json.loads(self._engine.run_docker("image", "inspect", "--format={{json .RootFS.Layers}}", image)) or []
+        )
         omitted = present(diff_ids)
 
         def write_layers(limit: int | None) -> None:
@@ -205,17 +207,17 @@ class LocalBuilder:
                 return
         write_layers(None)
 
-    def _image(self, digest: str) -> str:
+    def _build_image(self, digest: str) -> str:
         """Build an image after its bases, and return its id. It gets Compose's names, which another job on this engine
         may take at any time. So a name of its own tells the id."""
         if digest not in self._ids:
             recipe, build, own = self._recipes[digest], self._builds[digest], f"swarm-local:{secrets.token_hex(8)}"
             for base in recipe["bases"]:
-                self._image(base)
+                self._build_image(base)
             environment = {**self._engine.environment, **build.environment, **BUILD_ENVIRONMENT}
             command = ["docker", *build_command(recipe, [own, *recipe["tags"]], self._pull)]
-            with packed(recipe["tags"][0], build) as archive:
+            with pack_context(recipe["tags"][0], build) as archive:
                 self._run(recipe["tags"][0], command, archive, environment)
-            self._ids[digest] = self._engine.docker("image", "inspect", "--format={{.Id}}", own)
-            self._engine.docker("image", "rm", "--no-prune", own)
+            self._ids[digest] = self._engine.run_docker("image", "inspect", "--format={{.Id}}", own)
+            self._engine.run_docker("image", "rm", "--no-prune", own)
         return self._ids[digest]

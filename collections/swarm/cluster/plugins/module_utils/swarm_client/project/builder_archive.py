@@ -20,7 +20,9 @@ _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 
 
 def write_upload(target: IO[bytes], configuration: bytes, layers: Iterable[IO[bytes]]) -> None:
-    """Without a configuration, the one layer is all of the image, as with `docker import`. Raises OSError."""
+    """Write the upload to `target`.
+
+    Without a configuration, the one layer is all of the image, as with `docker import`. Raises OSError."""
     sizes = []
     with tempfile.TemporaryFile() as packed:
         for layer in layers:
@@ -58,22 +60,22 @@ class SavedImage:
     def __init__(self, archive: tarfile.TarFile) -> None:
         self._archive = archive
         try:
-            (entry,) = json.load(self._open("manifest.json"))
-            self._configuration = self._open(entry["Config"]).read()
+            (entry,) = json.load(self._open_member("manifest.json"))
+            self._configuration = self._open_member(entry["Config"]).read()
             self._layer_names = list(entry["Layers"] or ())
             self.diff_ids: list[str] = json.loads(self._configuration)["rootfs"].get("diff_ids") or []
         except (KeyError, TypeError, ValueError, tarfile.TarError) as error:
             raise ClientError(f"the output of docker save is not one complete image: {error}") from None
 
-    def _open(self, name: str) -> IO[bytes]:
+    def _open_member(self, name: str) -> IO[bytes]:
         if (file := self._archive.extractfile(name)) is None:
             raise KeyError(name)
         return file
 
     def write(self, target: IO[bytes], present: int) -> None:
-        """Leave out this many of the lowest layers. Raises OSError."""
+        """Write the upload without the lowest `present` layers. Raises OSError."""
         try:
-            layers = [self._open(name) for name in self._layer_names[present:]]
+            layers = [self._open_member(name) for name in self._layer_names[present:]]
         except KeyError as error:
             raise ClientError(f"the output of docker save is not one complete image: {error}") from None
         write_upload(target, self._configuration, layers)

@@ -23,8 +23,8 @@ from ..resources.service_values import image_name
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
-def with_taken_images(found: Translation, stack: str, inspect: Callable[[str], Json | None]) -> Translation:
-    """`inspect` gives the engine's image of a name. Raises ClientError."""
+def use_local_images(found: Translation, stack: str, inspect: Callable[[str], Json | None]) -> Translation:
+    """Replace the project's builds with local images. `inspect` finds an image by its name. Raises ClientError."""
     recipes = {digest: recipe for digest, recipe in found.desired["builds"].items() if recipe["folder"]}
     steps, missing = dict(found.desired["steps"]), []
     for short, step in found.desired["steps"].items():
@@ -39,7 +39,7 @@ def with_taken_images(found: Translation, stack: str, inspect: Callable[[str], J
             continue
         digest = hashlib.sha256(f"taken {image['Id']}".encode()).hexdigest()[:16]
         recipe = Recipe(arguments=[], tags=[], always=False, bases=[], folder="")
-        recipe = recipes.setdefault(digest, {**recipe, "taken": _taken(image, found.builds[step["build"]])})
+        recipe = recipes.setdefault(digest, {**recipe, "taken": _describe_image(image, found.builds[step["build"]])})
         recipe["tags"] = list(dict.fromkeys([*recipe["tags"], name]))
         steps[short] = {**step, "build": digest}
     if missing:
@@ -47,8 +47,8 @@ def with_taken_images(found: Translation, stack: str, inspect: Callable[[str], J
     return replace(found, desired={**found.desired, "builds": recipes, "steps": steps})
 
 
-def _taken(image: Json, build: Build) -> Taken:
-    """A build that the cache has answered keeps its old time of creation, but it sets the name again."""
+def _describe_image(image: Json, build: Build) -> Taken:
+    """Describe a local image. A cached build keeps its old creation time, so the time of its last tag counts too."""
     times = (image.get("Created"), (image.get("Metadata") or {}).get("LastTagTime"))
     built = max([_EPOCH, *(datetime.fromisoformat(text) for text in times if text)])
     files = []

@@ -20,17 +20,17 @@ from ..compose.builds import Build
 from ..compose.content import Content
 from ..compose.translation import Translation
 from ..deploy.data.folder_reading import find_folder_base
-from ..deploy.data.project_folders import shown
+from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import LOCAL, Desired, Options
-from ..deploy.image.build_host import socket_of_host
+from ..deploy.image.build_host import open_host_socket
 from ..deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
-from ..deploy.image.uploading import layers_present, upload
-from ..rules.words import size_text
+from ..deploy.image.uploading import count_present_layers, upload_image
+from ..rules.words import format_size
 from ..transport.manager import Manager
 from .build_platform import set_platform
 from .build_steps import BuildSteps
-from .builder import LocalBuilder, LocalEngine, packed, without_endpoint
-from .builder_taken import with_taken_images
+from .builder import LocalBuilder, LocalEngine, pack_context, strip_endpoint_variables
+from .builder_taken import use_local_images
 
 Pack = Callable[[bool], contextlib.AbstractContextManager[IO[bytes]]]
 """Makes an upload. With True, the upload has all layers."""
@@ -51,7 +51,7 @@ class BuildLog(Protocol):
 
 
 class Building:
-    """Call `translated` and `start` before the deployment, and `close` after it. The methods raise ClientError."""
+    """Call `apply_options` and `start` before the deployment, and `close` after it. The methods raise ClientError."""
 
     def __init__(
         self,
@@ -67,56 +67,60 @@ class Building:
         self._desired, self._options = Desired(""), Options()
         self._relay = contextlib.ExitStack()
         if self._builder == "":
-            raise ClientError("--builder is empty; check the variable that should give it")
+            raise ClientError("--builder is empty; check the variable that sets it")
         if self._no_build and self._builder not in (None, LOCAL):
-            raise ClientError("--no-build takes this machine's images, so it needs no host to build on")
+            raise ClientError("--no-build uses this machine's images, so it needs no host to build on")
 
     @cached_property
     def _engine(self) -> LocalEngine:
         return LocalEngine([endpoint.url for endpoint in self._find_manager().target.endpoints])
 
-    def translated(self, found: Translation, stack: str) -> Translation:
-        """The project as it is to be deployed."""
+    def apply_options(self, found: Translation, stack: str) -> Translation:
+        """Return the project with --platform and --no-build applied."""
         self._builds = found.builds
         found = set_platform(found, self._platform, self._no_build)
-        return with_taken_images(found, stack, self._engine.inspect) if self._no_build else found
+        return use_local_images(found, stack, self._engine.inspect_image) if self._no_build else found
 
     def start(self, desired: Desired, options: Options) -> Options:
-        """Returns the options with the builder."""
+        """Choose and connect the builder, and return the options that name it."""
         manager, path = self._find_manager(), ""
         uses_key = manager.uses_key
         if uses_key and self._builder not in (None, LOCAL):
             raise ClientError("an access key builds on this machine; leave out --builder")
         builder = LOCAL if uses_key or self._no_build else self._builder or ""
         if builder not in ("", LOCAL):
-            path = self._relay.enter_context(socket_of_host(manager.client, manager.socket, builder))
+            path = self._relay.enter_context(open_host_socket(manager.client, manager.socket, builder))
         self._desired = desired
         self._options = replace(
-            options, builder=builder, builder_socket=path, local_platform=self._engine.platform, uses_key=uses_key
+            options, builder=builder, builder_socket=path, local_platform=self._engine.read_platform, uses_key=uses_key
         )
         return self._options
 
     def close(self) -> None:
         self._relay.close()
 
-    def build(self, digest: str, arguments: list[str]) -> str:
-        """An images.Builder."""
+    def build_image(self, digest: str, arguments: list[str]) -> str:
+        """Build or send an image, as images.Builder describes."""
         recipe = self._desired.builds[digest]
-        subject = shown(recipe["folder"]) if recipe["folder"] else recipe["tags"][0]
+        subject = format_folder(recipe["folder"]) if recipe["folder"] else recipe["tags"][0]
         self._output.heading(f"{'Sending' if recipe['folder'] or 'taken' in recipe else 'Building'} {subject}")
         if pack := self._choose_upload(digest):
-            self._send(digest, pack)
+            self._send_image(digest, pack)
             return ""
         build, path = self._builds[digest], self._options.builder_socket
-        engine = [f"--host=unix://{path}"] if path else self._find_manager().docker_options()
-        environment = {**without_endpoint(), **build.environment, **BUILD_ENVIRONMENT}
+        engine = [f"--host=unix://{path}"] if path else self._find_manager().list_docker_options()
+        environment = {**strip_endpoint_variables(), **build.environment, **BUILD_ENVIRONMENT}
         environment |= pin_api_version(Client(path) if path else self._find_manager().client)
-        with packed(subject, build) as archive:
-            return self._run(subject, ["docker", *engine, *arguments], archive, environment, not recipe["folder"])
+        with pack_context(subject, build) as archive:
+            return self._run_docker(
+                subject, ["docker", *engine, *arguments], archive, environment, not recipe["folder"]
+            )
 
     @cached_property
     def _local(self) -> LocalBuilder:
-        return LocalBuilder(self._engine, self._desired.builds, self._builds, self._run, self._options.pull_bases)
+        return LocalBuilder(
+            self._engine, self._desired.builds, self._builds, self._run_docker, self._options.pull_bases
+        )
 
     def _choose_upload(self, digest: str) -> Pack | None:
         """Return what packs a build's upload, or None if a host's engine makes the image."""
@@ -129,31 +133,31 @@ class Building:
                 return partial(pack_changes, content, base)
         if self._options.builder != LOCAL:
             return None
-        present = partial(layers_present, client, stack)
-        return lambda is_whole: self._local.upload(digest, (lambda _layers: 0) if is_whole else present)
+        present = partial(count_present_layers, client, stack)
+        return lambda is_whole: self._local.pack_upload(digest, (lambda _layers: 0) if is_whole else present)
 
-    def _send(self, digest: str, pack: Pack) -> None:
+    def _send_image(self, digest: str, pack: Pack) -> None:
         try:
-            self._upload(digest, pack, is_whole=False)
+            self._upload_layers(digest, pack, is_whole=False)
         except ClientError as error:
             if error.kind != Kind.NEEDS_ALL_LAYERS:
                 raise
-            self._upload(digest, pack, is_whole=True)
+            self._upload_layers(digest, pack, is_whole=True)
 
-    def _upload(self, digest: str, pack: Pack, *, is_whole: bool) -> None:
+    def _upload_layers(self, digest: str, pack: Pack, *, is_whole: bool) -> None:
         with pack(is_whole) as file:
             with explain_wait(self._output.line, "Sending the layers that the cluster lacks."):
-                upload(self._find_manager().socket, self._desired.name, digest, file)
-            self._output.line(f"Sent {size_text(file.tell())}.")
+                upload_image(self._find_manager().socket, self._desired.name, digest, file)
+            self._output.line(f"Sent {format_size(file.tell())}.")
 
-    def _run(
+    def _run_docker(
         self, subject: str, command: list[str], stdin: IO[bytes], environment: dict[str, str], is_shown: bool = True
     ) -> str:
         """Run the docker CLI, which brings BuildKit, the user's logins and its own display of the progress.
 
         Returns its output, which names the images that the classic builder has left."""
         try:
-            code, printed = _relayed(command, stdin, environment, self._output, is_shown)
+            code, printed = _relay_command(command, stdin, environment, self._output, is_shown)
         except FileNotFoundError:
             raise ClientError(f"building {subject} needs the docker CLI on this machine; install it") from None
         if code:
@@ -172,7 +176,7 @@ def _read_pieces(stream: IO[bytes] | None) -> Iterator[bytes]:
             return
 
 
-def _relayed(
+def _relay_command(
     command: list[str], stdin: IO[bytes], environment: dict[str, str], output: BuildLog, is_shown: bool
 ) -> tuple[int, str]:
     """Return a command's exit code and output. A terminal shows it at once, and BuildKit draws on standard error.

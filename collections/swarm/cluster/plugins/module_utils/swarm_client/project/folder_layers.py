@@ -86,11 +86,11 @@ def write_layer(target: IO[bytes], content: Content, paths: Sequence[str], numbe
     digest, files = hashlib.sha256(), dict.fromkeys(paths, "")
     with gzip.GzipFile("", "wb", 1, target) as compressed:
 
-        def write(data: bytes) -> None:
+        def write_bytes(data: bytes) -> None:
             digest.update(data)
             compressed.write(data)
 
-        archive = ArchiveWriter(write, content.choose_mode)
+        archive = ArchiveWriter(write_bytes, content.choose_mode)
         archive.add_path(content.folder, ROOT)
         for listed in paths:
             path, parent = os.fsdecode(unquote_to_bytes(listed)), posixpath.dirname(listed)

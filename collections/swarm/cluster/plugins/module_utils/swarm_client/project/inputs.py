@@ -11,7 +11,7 @@ from functools import cache
 from ..api.answers import Json
 from ..compose.project import Project
 from ..compose.uses import Uses, find_source
-from ..deploy.rollout.lock import this_user
+from ..deploy.rollout.lock import identify_user
 from ..resources import inputs
 
 MOST_BYTES = 80_000
@@ -23,7 +23,7 @@ def identify_checkout(folder: str) -> str:
     """Return a name for this user's folder on this machine. All pipelines are one checkout, since runners change."""
     if any(os.environ.get(name, "").lower() not in ("", "0", "false") for name in _PIPELINE_SIGNS):
         return inputs.PIPELINE
-    return hashlib.sha256(os.fsencode(f"{this_user()}:{os.path.realpath(folder)}")).hexdigest()[:12]
+    return hashlib.sha256(os.fsencode(f"{identify_user()}:{os.path.realpath(folder)}")).hexdigest()[:12]
 
 
 def describe_inputs(project: Project, is_tracked: Callable[[str], bool] | None) -> Json:

@@ -1,4 +1,4 @@
-"""Tells what a deployment has added to the cost of a lost host. It compares the cluster's predictions for the stack."""
+"""Reports what a deployment has added to the cost of a lost host. It compares two predictions for the stack."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..deploy.changes import Plan
-from ..rules.words import counted, listed
+from ..rules.words import format_count, join_names
 
 _OF_THE_CLUSTER = ("quorum", "state")  # older agents list these for a stack too
 _OPTIONS = ("mode", "replicas", "mounts", "labels", "publish", "placement", "reservations", "restart_config")
@@ -54,8 +54,10 @@ def describe_news(before: Json, after: Json, may_explain: bool) -> str:
     lacks_copy = after.get("NoOffsiteCopy") and _list_volumes(after) - _list_volumes(before)
     if costs:
         first, *others = costs
-        more = f"; {counted(len(others), 'other host has', 'other hosts have')} such findings too" if others else ""
-        sentences.append(f"Losing {first} would cost {listed(list(dict.fromkeys(costs[first])))}{more}.")
+        more = (
+            f"; {format_count(len(others), 'other host has', 'other hosts have')} such findings too" if others else ""
+        )
+        sentences.append(f"Losing {first} would cost {join_names(list(dict.fromkeys(costs[first])))}{more}.")
         if may_explain and not (lacks_copy and len(after["Hosts"]) == 1):  # there, one host is all hosts
             sentences.append("See `swarm explain --lose`.")
     if lacks_copy:

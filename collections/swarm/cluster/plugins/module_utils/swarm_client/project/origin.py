@@ -16,9 +16,9 @@ from ..compose.builds import Build
 from ..compose.content import Content
 from ..compose.copied_paths import find_patterns, is_copied
 from ..compose.project import Project
-from ..deploy.rollout.lock import this_user
+from ..deploy.rollout.lock import identify_user
 from ..resources.inputs import is_env_name
-from ..resources.repositories import remote_of
+from ..resources.repositories import normalize_remote
 from .inputs import describe_inputs
 
 MOST_ANCESTORS = 1000
@@ -30,44 +30,46 @@ _BATCH = 200  # paths in one command line
 _DIGITS = 12  # of a commit
 
 
-def origin_of(project: Project, builds: Iterable[Build]) -> Json:
-    """Call it after the translation, which reads the mounted files. The commit ends in -dirty if anything that is
-    deployed differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere.
+def read_origin(project: Project, builds: Iterable[Build]) -> Json:
+    """Return the project's origin for the history and the plan.
+
+    Call it after the translation, which reads the mounted files. The commit ends in -dirty if anything that is deployed
+    differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere.
 
     `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty.
     `Nearby` lists the files that another deployment may have used as compose files.
     `Converted` lists the deployed files that have other line ends than in git."""
     folder = project.request.folder
     has_files = any(isinstance(source, str) for source in project.request.sources)
-    origin = place_of(folder) if has_files else {}  # an inline definition has only the shell's folder
-    files = [_shown(path, folder) for path in (*project.compose_files, *project.env_files)]
+    origin = read_checkout(folder) if has_files else {}  # an inline definition has only the shell's folder
+    files = [_format_path(path, folder) for path in (*project.compose_files, *project.env_files)]
     tree = _WorkTree(folder) if origin.get("Ancestors") else None
     if not project.request.stack_file:
         origin["Inputs"] = describe_inputs(project, tree.is_tracked if tree else None)
         origin["Nearby"] = _list_yaml_files(folder, tree.tracked if tree else [])
     if tree is None:
-        return {**origin, "User": this_user(), "Commit": "", "Files": files, "Uncommitted": []}
+        return {**origin, "User": identify_user(), "Commit": "", "Files": files, "Uncommitted": []}
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
     settings = {*project.env_files, *secrets, *filter(is_env_name, project.request.opened)}
     contexts = [build.context for build in builds if build.context]
     uncommitted = [path for path in project.request.opened if tree.has_changed(path)]
-    uncommitted += [path for path in project.request.opened if path not in settings and tree.lacks(path)]
+    uncommitted += [path for path in project.request.opened if path not in settings and tree.lacks_path(path)]
     for context in contexts:
         recipe = context.recipe_file if isinstance(context, Context) else ""
-        if recipe and (tree.has_changed(recipe) or tree.lacks(recipe)):
+        if recipe and (tree.has_changed(recipe) or tree.lacks_path(recipe)):
             uncommitted.append(recipe)
-        if tree.has_changed(context.folder) or tree.lacks(context.folder):
+        if tree.has_changed(context.folder) or tree.lacks_path(context.folder):
             uncommitted.append(context.folder)
         else:
             uncommitted += _find_ignored(context, tree)
     is_dirty = uncommitted or tree.has_changed(folder)
     return {
         **origin,
-        **_relatives(folder, origin),
-        "User": this_user(),
+        **_read_related_commits(folder, origin),
+        "User": identify_user(),
         "Commit": origin["Ancestors"][0] + ("-dirty" if is_dirty else ""),
         "Files": files,
-        "Uncommitted": [_shown(path, folder) for path in dict.fromkeys(uncommitted)],
+        "Uncommitted": [_format_path(path, folder) for path in dict.fromkeys(uncommitted)],
         "Converted": _find_converted(project, contexts, tree),
     }
 
@@ -76,15 +78,15 @@ def _find_converted(project: Project, contexts: list[Context | Content], tree: _
     """Return the files that tasks get with CRLF only because of this clone's settings."""
     request, parsed = project.request, {*project.compose_files, *project.env_files}
     sent = {path for path, data in request.files.items() if b"\r\n" in data and path not in parsed}
-    if contexts and _git(request.folder, "config", "--type=bool", "core.autocrlf") == "true":
+    if contexts and _read_git_output(request.folder, "config", "--type=bool", "core.autocrlf") == "true":
         sent.update(os.path.join(context.folder, path) for context in contexts for path in context.paths)
     converted = tree.list_converted() if sent else set()
-    return sorted(_shown(path, request.folder) for path in sent if os.path.realpath(path) in converted)
+    return sorted(_format_path(path, request.folder) for path in sent if os.path.realpath(path) in converted)
 
 
 def _find_ignored(context: Context | Content, tree: _WorkTree) -> list[str]:
     """Return the ignored files that a folder's image has, or that a build reads."""
-    ignored = tree.ignored_in(context.folder, context.paths)
+    ignored = tree.list_ignored_paths(context.folder, context.paths)
     if not isinstance(context, Context):
         return ignored
     patterns = find_patterns(context.recipe)
@@ -100,33 +102,36 @@ def _list_yaml_files(folder: str, tracked: list[str]) -> list[str]:
     return [path for path in nearest if os.path.isfile(os.path.join(folder, path))]
 
 
-def _shown(path: str, folder: str) -> str:
-    """A pipe keeps its name."""
+def _format_path(path: str, folder: str) -> str:
+    """Return the path relative to the folder. A pipe keeps its name."""
     return path if path.startswith(("/dev/fd/", "/dev/stdin")) else os.path.relpath(path, folder)
 
 
-def place_of(folder: str) -> Json:
-    """A folder's `Source` (resources/repositories.py), all its `Remotes`, and its last commits as `Ancestors`.
-    `Time` is that of the last commit, and `IsFull` is false for a shallow clone.
-    `GitError` says why git cannot read a repository that is there."""
+def read_checkout(folder: str) -> Json:
+    """Return a folder's `Source` (resources/repositories.py), all its `Remotes`, and its last commits as `Ancestors`.
+
+    `Time` is that of the last commit, and `IsFull` is false for a shallow clone. `GitError` says why git cannot read a
+    repository that is there."""
     if not _is_below(folder, ".git", "HEAD") and not all(map(os.environ.get, _PLACES)):  # git would find nothing
         return {"Source": {"Remote": "", "Roots": [], "Path": ""}, "Remotes": [], "Ancestors": [], "GitError": ""}
-    ancestors = _commits(folder, "--date-order", "HEAD")
+    ancestors = _list_commits(folder, "--date-order", "HEAD")
     parents, time = _read_head(folder)
     ancestors += [parent for parent in parents if parent not in ancestors]
-    remotes, roots = _repository(folder, MOST_CLONES)
-    shallow, _newline, prefix = _git(folder, "rev-parse", "--is-shallow-repository", "--show-prefix").partition("\n")
+    remotes, roots = _read_repository(folder, MOST_CLONES)
+    shallow, _newline, prefix = _read_git_output(
+        folder, "rev-parse", "--is-shallow-repository", "--show-prefix"
+    ).partition("\n")
     path = prefix.rstrip("/")
     source = {"Remote": next(iter(remotes), ""), "Roots": roots, "Path": path.encode(errors="replace").decode()}
     place = {"Source": source, "Remotes": remotes, "Ancestors": ancestors, "Time": time, "IsFull": shallow == "false"}
-    return place if ancestors else {**place, "GitError": _why_unreadable(folder)}
+    return place if ancestors else {**place, "GitError": _explain_git_error(folder)}
 
 
-def _relatives(folder: str, place: Json) -> Json:
+def _read_related_commits(folder: str, place: Json) -> Json:
     """Return the commit's `Lineage`, its `Descendants`, and `Others` that are known to be none. `Rewritten` are the
     commits that this clone's branch has had and dropped, as a rebase does. deploy/checks/ancestry.py reads them."""
     ancestors = place["Ancestors"]
-    branch = _git(folder, "symbolic-ref", "--short", "HEAD")
+    branch = _read_git_output(folder, "symbolic-ref", "--short", "HEAD")
     if not branch and os.environ.get("CI_COMMIT_SHA", "").startswith(ancestors[0]):  # GitLab checks out no branch
         branch = os.environ.get("CI_COMMIT_BRANCH", "")
     lineage = {
@@ -134,14 +139,14 @@ def _relatives(folder: str, place: Json) -> Json:
         "Time": place["Time"],
         "Branch": branch.encode(errors="replace").decode(),
     }
-    beyond = _commits(folder, "--all", "^HEAD")
-    descendants = _commits(folder, "--ancestry-path", "--all", "^HEAD") if beyond else []
+    beyond = _list_commits(folder, "--all", "^HEAD")
+    descendants = _list_commits(folder, "--ancestry-path", "--all", "^HEAD") if beyond else []
     others = [it for it in beyond if it not in descendants] if len(descendants) < MOST_ANCESTORS else []
     if not place["IsFull"]:
         others = []
-    former = _commits(folder, "--walk-reflogs", f"refs/heads/{branch}") if branch else []
+    former = _list_commits(folder, "--walk-reflogs", f"refs/heads/{branch}") if branch else []
     tips = [it for it in dict.fromkeys(former) if it not in ancestors][:_BATCH]
-    rewritten = _commits(folder, *tips, "^HEAD") if tips else []
+    rewritten = _list_commits(folder, *tips, "^HEAD") if tips else []
     found = {"Lineage": lineage, "Descendants": descendants, "Others": others, "Rewritten": rewritten}
     return found | _measure_past(folder, ancestors, place["IsFull"])
 
@@ -152,58 +157,64 @@ def _measure_past(folder: str, ancestors: list[str], is_full: bool) -> Json:
     if is_full:
         if len(ancestors) < MOST_ANCESTORS:
             return {"CompleteSince": 0}
-        oldest = _git(folder, "rev-list", "--timestamp", "--max-count=1", ancestors[MOST_ANCESTORS - 1], "--")
+        oldest = _read_git_output(
+            folder, "rev-list", "--timestamp", "--max-count=1", ancestors[MOST_ANCESTORS - 1], "--"
+        )
         return {"CompleteSince": int(oldest.split()[0])} if oldest else {}
     parents = {ancestors[0]: _read_head(folder)[0]}
-    for line in _git(folder, "rev-list", "--parents", f"--max-count={MOST_RECORDED}", "HEAD", "--").splitlines():
+    for line in _read_git_output(
+        folder, "rev-list", "--parents", f"--max-count={MOST_RECORDED}", "HEAD", "--"
+    ).splitlines():
         commit, *known = (word[:_DIGITS] for word in line.split())
         if known:
             parents[commit] = known
     return {"Parents": parents}
 
 
-def _commits(folder: str, *selection: str) -> list[str]:
-    listed = _git(folder, "rev-list", f"--max-count={MOST_ANCESTORS}", *selection, "--")
+def _list_commits(folder: str, *selection: str) -> list[str]:
+    listed = _read_git_output(folder, "rev-list", f"--max-count={MOST_ANCESTORS}", *selection, "--")
     return [commit[:_DIGITS] for commit in listed.split()]
 
 
 def _read_head(folder: str) -> tuple[list[str], int]:
     """Return the parents and the time of the raw commit. It names the parents also where a shallow clone lacks them."""
-    headers = _git(folder, "cat-file", "commit", "HEAD").partition("\n\n")[0]
+    headers = _read_git_output(folder, "cat-file", "commit", "HEAD").partition("\n\n")[0]
     time = re.search(r"(?m)^committer .*> (\d{1,12}) ", headers)
     return [parent[:_DIGITS] for parent in re.findall(r"(?m)^parent (\w+)", headers)], int(time[1]) if time else 0
 
 
 def _is_below(folder: str, *names: str) -> bool:
-    """Whether this folder or one above it has one of these entries."""
+    """Return whether this folder or one above it has one of these entries."""
     real = Path(folder).resolve()
     return any(os.path.lexists(it / name) for it in (real, *real.parents) for name in names)
 
 
-def _why_unreadable(folder: str) -> str:
+def _explain_git_error(folder: str) -> str:
     if not _is_below(folder, ".git"):
         return ""
     try:
-        done = _run(folder, "rev-parse", "--git-dir")
+        done = _run_git(folder, "rev-parse", "--git-dir")
     except OSError as error:
         return f"git cannot be run: {error.strerror}"
     return f"git says: {' '.join(os.fsdecode(done.stderr).split())}" if done.returncode else ""
 
 
-def _repository(folder: str, clones: int) -> tuple[list[str], list[str]]:
-    """The remotes, origin first, and the roots. A clone of a local repository takes what it lacks from that one."""
+def _read_repository(folder: str, clones: int) -> tuple[list[str], list[str]]:
+    """Return the remotes, origin first, and the roots.
+
+    A clone of a local repository takes what it lacks from that one."""
     roots = []
-    if _git(folder, "rev-parse", "--is-shallow-repository") == "false":
+    if _read_git_output(folder, "rev-parse", "--is-shallow-repository") == "false":
         first = ("rev-list", "--max-parents=0", "--max-count=10")
-        found = _git(folder, *first, "HEAD", "--") or _git(folder, *first, "--branches")
+        found = _read_git_output(folder, *first, "HEAD", "--") or _read_git_output(folder, *first, "--branches")
         roots = sorted(commit[:_DIGITS] for commit in found.split())
-    names = sorted(_git(folder, "remote").split(), key=lambda name: name != "origin")
-    urls = [url for name in names if (url := _git(folder, "remote", "get-url", "--", name))]
-    remotes = list(filter(None, map(remote_of, urls)))
-    if not urls or remote_of(urls[0]) or not clones:
+    names = sorted(_read_git_output(folder, "remote").split(), key=lambda name: name != "origin")
+    urls = [url for name in names if (url := _read_git_output(folder, "remote", "get-url", "--", name))]
+    remotes = list(filter(None, map(normalize_remote, urls)))
+    if not urls or normalize_remote(urls[0]) or not clones:
         return remotes, roots
-    top = _git(folder, "rev-parse", "--show-toplevel") or folder
-    its_remotes, its_roots = _repository(os.path.join(top, urls[0].removeprefix("file://")), clones - 1)
+    top = _read_git_output(folder, "rev-parse", "--show-toplevel") or folder
+    its_remotes, its_roots = _read_repository(os.path.join(top, urls[0].removeprefix("file://")), clones - 1)
     return [*its_remotes, *remotes], roots or its_roots
 
 
@@ -211,18 +222,20 @@ class _WorkTree:
     """How the files of a repository differ from its commit."""
 
     def __init__(self, folder: str) -> None:
-        self._top = os.path.realpath(_git(folder, "rev-parse", "--show-toplevel") or folder)
+        self._top = os.path.realpath(_read_git_output(folder, "rev-parse", "--show-toplevel") or folder)
         options = ("-z", "--no-renames", "--untracked-files=normal", "--ignored=matching", "--ignore-submodules=none")
-        status = _git(folder, "--no-optional-locks", "status", "--porcelain", *options)
+        status = _read_git_output(folder, "--no-optional-locks", "status", "--porcelain", *options)
         entries = [(it[:2], os.path.normpath(os.path.join(self._top, it[3:]))) for it in status.split("\0") if it]
-        self._index = list(filter(None, _git(self._top, "ls-files", "-z", "--stage", "-v").split("\0")))
+        self._index = list(filter(None, _read_git_output(self._top, "ls-files", "-z", "--stage", "-v").split("\0")))
         self.tracked = [os.path.join(self._top, line.partition("\t")[2]) for line in self._index]
-        self._changed = [path for code, path in entries if code != "!!"] + self._hidden_changes()
+        self._changed = [path for code, path in entries if code != "!!"] + self._find_hidden_changes()
         self._ignored = {path for code, path in entries if code == "!!"}
         self._untracked = {path for code, path in entries if code == "??"}
 
-    def _hidden_changes(self) -> list[str]:
-        """`git status` does not look at files with skip-worktree or assume-unchanged. A sparse checkout lacks some."""
+    def _find_hidden_changes(self) -> list[str]:
+        """Return the changed files with skip-worktree or assume-unchanged, which `git status` skips.
+
+        Files that a sparse checkout lacks do not count."""
         hashes = {}
         for line in self._index:
             facts, _tab, name = line.partition("\t")
@@ -232,12 +245,14 @@ class _WorkTree:
                 hashes[path] = blob
         paths = list(hashes)
         batches = (paths[start : start + _BATCH] for start in range(0, len(paths), _BATCH))
-        present = [blob for batch in batches for blob in _git(self._top, "hash-object", "--", *batch).split()]
+        present = [
+            blob for batch in batches for blob in _read_git_output(self._top, "hash-object", "--", *batch).split()
+        ]
         return [path for path, blob in zip_longest(paths, present) if blob != hashes[path]]
 
     def list_converted(self) -> set[str]:
         """Return the files with LF in git and CRLF here, unless the project's attributes ask for that."""
-        entries = (line.partition("\t") for line in _git(self._top, "ls-files", "-z", "--eol").split("\0"))
+        entries = (line.partition("\t") for line in _read_git_output(self._top, "ls-files", "-z", "--eol").split("\0"))
         return {
             os.path.join(self._top, name)
             for facts, _tab, name in entries
@@ -245,23 +260,23 @@ class _WorkTree:
         }
 
     def has_changed(self, path: str) -> bool:
-        """Whether git shows a change of this file or in this folder."""
+        """Return whether git shows a change of this file or in this folder."""
         real = os.path.realpath(path)
         return any(_is_inside(real, it) or _is_inside(it, real) for it in self._changed)
 
-    def lacks(self, path: str) -> bool:
-        """Whether a path is ignored, outside of the repository, or no file at all, as standard input is."""
+    def lacks_path(self, path: str) -> bool:
+        """Return whether a path is ignored, outside of the repository, or no file at all, as standard input is."""
         real = os.path.realpath(path)
         is_ignored = any(_is_inside(real, it) for it in self._ignored)
         return is_ignored or not _is_inside(real, self._top) or not os.path.exists(real)
 
     def is_tracked(self, path: str) -> bool:
-        """Whether every clone has a version of this file."""
+        """Return whether every clone has a version of this file."""
         real = os.path.realpath(path)
-        return not self.lacks(path) and not any(_is_inside(real, it) for it in self._untracked)
+        return not self.lacks_path(path) and not any(_is_inside(real, it) for it in self._untracked)
 
-    def ignored_in(self, folder: str, paths: Iterable[str]) -> list[str]:
-        """Those of these paths in a folder that git ignores."""
+    def list_ignored_paths(self, folder: str, paths: Iterable[str]) -> list[str]:
+        """Return those of these paths in a folder that git ignores."""
         real = os.path.realpath(folder)
         return [os.path.join(folder, path) for path in paths if os.path.join(real, path) in self._ignored]
 
@@ -270,17 +285,19 @@ def _is_inside(path: str, folder: str) -> bool:
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
-def _git(folder: str, *arguments: str) -> str:
-    """The output; "" after a failure."""
+def _read_git_output(folder: str, *arguments: str) -> str:
+    """Return git's output, or "" after a failure."""
     try:
-        done = _run(folder, *arguments)
+        done = _run_git(folder, *arguments)
     except OSError:
         return ""
     return "" if done.returncode else os.fsdecode(done.stdout).rstrip("\n")
 
 
-def _run(folder: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
-    """In a hook, GIT_DIR alone would make `folder` the top of the work tree, and its path may be relative."""
+def _run_git(folder: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    """Run git in a folder.
+
+    In a hook, GIT_DIR alone would make `folder` the top of the work tree, and its path may be relative."""
     variables = {key: text for key, text in os.environ.items() if key not in (*_PLACES, "GIT_INDEX_FILE")}
     if all(map(os.environ.get, _PLACES)):
         variables.update({key: os.path.abspath(os.environ[key]) for key in _PLACES})

@@ -21,7 +21,7 @@ from ..deploy.changes import (
     Repeat,
     Revive,
 )
-from ..deploy.data.project_folders import shown
+from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import COMPOSE_LABEL
 from ..deploy.plan.restarts import Restart, needs_double_room, predict_restart, starts_or_stops
 from ..deploy.progress import CRON_LABEL
@@ -49,7 +49,7 @@ _MOST_FILES = 10
 _URL_NOTES = {"pending": " (not ready yet; see swarm route ls)", "failing": " (DOES NOT WORK; see the warning)"}
 
 
-def origin_lines(origin: Json) -> list[str]:
+def format_origin(origin: Json) -> list[str]:
     """Say which files the plan has read, and which commit they are."""
     lines = [f"  files: {', '.join(origin['Files'])}"]
     if origin["Commit"]:
@@ -59,18 +59,18 @@ def origin_lines(origin: Json) -> list[str]:
     return lines
 
 
-def plan_lines(plan: Plan) -> list[str]:
+def format_plan(plan: Plan) -> list[str]:
     """Return one line for each object, and below a service its changes. Values of variables are never shown."""
-    lines = [f"+ volume {it['volume']} keeps {shown(it['path'])}" for it in plan.new_data]
-    lines += [line for change in plan.changes for line in _lines(change)]
+    lines = [f"+ volume {it['volume']} keeps {format_folder(it['path'])}" for it in plan.new_data]
+    lines += [line for change in plan.changes for line in _format_change(change)]
     return [*(lines or ["  no changes"]), *(f"  {note}" for note in plan.notes)]
 
 
-def _lines(change: Change) -> Iterator[str]:
+def _format_change(change: Change) -> Iterator[str]:
     match change:
         case BuildImage():
             image = f"image {', '.join(change.tags)} ({'send' if change.is_taken else 'build'})"
-            yield f"+ files of {shown(change.folder)}" if change.folder else f"+ {image}"
+            yield f"+ files of {format_folder(change.folder)}" if change.folder else f"+ {image}"
         case CreateNetwork():
             yield f"+ network {change.name}"
         case CreateBlob():
@@ -85,13 +85,13 @@ def _lines(change: Change) -> Iterator[str]:
             yield f"- {change.kind} {change.name}"
         case DeclareService(current=None, after=new):
             yield f"+ service {change.name}" + ("" if new["mode"] == "replicated" else f" ({new['mode']})")
-            yield from (f"+     {key}: {_shown(new[key])}" for key in _NEW_SERVICE if new.get(key))
+            yield from (f"+     {key}: {_format_value(new[key])}" for key in _NEW_SERVICE if new.get(key))
             labels = filter(_is_of_interest, new["labels"])
             yield from (f"+     {name}: {new['labels'][name]}" for name in labels)
         case DeclareService():
             yield f"~ service {change.name}{_describe_effect(change)}"
             for key, value in change.after.items():
-                yield from _changes(key, change.before.get(key), value)
+                yield from _diff_option(key, change.before.get(key), value)
             if needs_double_room(change):
                 yield "      It switches all replicas at once, so it needs room for twice the replicas."
 
@@ -126,33 +126,33 @@ def _is_of_interest(name: str) -> bool:
     return label is not None and not label.is_internal and name != COMPOSE_LABEL
 
 
-def folder_lines(kept: list[Json]) -> list[str]:
-    """Say which folders begin to last, and how to undo that."""
+def format_kept_folders(kept: list[Json]) -> list[str]:
+    """Say which folders get volumes, and how to undo that."""
     lines = [f"+ volume {it['volume']} keeps {it['folder']} of service {it['service']}" for it in kept if it["new"]]
     advice = (
-        "  Such a service stays with its data, and stops during an update. If the data need not last, label the "
+        "  Such a service stays with its data, and stops during an update. If the data is temporary, label the "
         "service swarm.volumes.scratch=all."
     )
     return [*lines, advice] if lines else []
 
 
-def unread_lines(services: Iterable[str]) -> list[str]:
+def format_unread_images(services: Iterable[str]) -> list[str]:
     """Say what a dry run cannot know."""
     names = ", ".join(services)
     line = f"  No host has the image of {names} yet. A folder that it declares as a VOLUME will be kept."
     return [line] if names else []
 
 
-def changed_variables(old: list[str] | None, new: list[str] | None) -> dict[str, str]:
-    """The names that differ between two lists of NAME=VALUE, each with its sign."""
+def diff_variables(old: list[str] | None, new: list[str] | None) -> dict[str, str]:
+    """Return the names that differ between two lists of NAME=VALUE, each with its sign."""
     was, now = (dict(entry.partition("=")[::2] for entry in side or []) for side in (old, new))
     names = (name for name in sorted({*was, *now}) if was.get(name) != now.get(name))
     return {name: "+" if name not in was else "-" if name not in now else "~" for name in names}
 
 
-def _changes(key: str, old: Any, new: Any) -> Iterator[str]:
+def _diff_option(key: str, old: Any, new: Any) -> Iterator[str]:
     if key == "env":
-        yield from (f"{sign}     env: {name}" for name, sign in changed_variables(old, new).items())
+        yield from (f"{sign}     env: {name}" for name, sign in diff_variables(old, new).items())
         return
     if key == "mounts" and old == new:  # they differ in what the short form leaves out
         yield "~     mounts: their files or options"
@@ -160,31 +160,31 @@ def _changes(key: str, old: Any, new: Any) -> Iterator[str]:
     if isinstance(new, dict) and key.endswith(("labels", "sysctls", "options")):
         old, new = ([f"{name}={value}" for name, value in (side or {}).items()] for side in (old, new))
     if isinstance(new, list) and key not in ("command", "args", "healthcheck.test") and old != new:
-        yield from (f"-     {key}: {_shown(item)}" for item in old or [] if item not in new)
-        yield from (f"+     {key}: {_shown(item)}" for item in new if item not in (old or []))
+        yield from (f"-     {key}: {_format_value(item)}" for item in old or [] if item not in new)
+        yield from (f"+     {key}: {_format_value(item)}" for item in new if item not in (old or []))
         return
     yield from (
-        f"{sign}     {key}: {_shown(side)}" for sign, side in (("-", old), ("+", new)) if side not in (None, "")
+        f"{sign}     {key}: {_format_value(side)}" for sign, side in (("-", old), ("+", new)) if side not in (None, "")
     )
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, list):
-        return ", ".join(map(_shown, value))
+        return ", ".join(map(_format_value, value))
     return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value) if isinstance(value, str) else json.dumps(value)
 
 
-def address_lines(addresses: list[Json], urls: list[Json], stack: str) -> list[str]:
+def format_addresses(addresses: list[Json], urls: list[Json], stack: str) -> list[str]:
     """Return one line for each URL and each published port."""
     rows = [(entry["service"], entry["url"] + _URL_NOTES.get(entry["state"], "")) for entry in urls]
-    rows += [(entry["service"], _address(entry)) for entry in addresses[:_MOST_PORTS]]
+    rows += [(entry["service"], _format_address(entry)) for entry in addresses[:_MOST_PORTS]]
     rows = [(service.removeprefix(f"{stack}_"), text) for service, text in rows]
     width = max((len(name) for name, _text in rows), default=0)
     more = [f"  and {len(addresses) - _MOST_PORTS} more ports"] if len(addresses) > _MOST_PORTS else []
     return [*(f"  {name:{width}}  {text}" for name, text in rows), *more] or ["  it publishes no ports"]
 
 
-def _address(entry: Json) -> str:
+def _format_address(entry: Json) -> str:
     first, *others = entry["hosts"] or ["?"]
     is_tcp = entry["protocol"] == "tcp"
     scheme = _WEB_PORTS.get(443 if entry["port"] == 443 else entry["target"], "")

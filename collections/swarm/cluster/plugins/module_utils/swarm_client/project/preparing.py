@@ -12,17 +12,17 @@ from ..api.client import Client
 from ..api.errors import ClientError
 from ..compose.finding import Recall
 from ..compose.nodes import ComposeError, Findings
-from ..compose.project import Project, load, stack_name_of
+from ..compose.project import Project, load_project, to_stack_name
 from ..compose.request import Request
-from ..compose.translation import translate
+from ..compose.translation import translate_project
 from ..deploy.desired import Desired
 from ..deploy.reading import recall_folders
-from ..deploy.state import of_stack
+from ..deploy.state import make_stack_filter
 from ..resources.history import read_history
 from ..resources.stack_variables import list_variables, read_variables
-from ..resources.volumes import level_of
+from ..resources.volumes import read_feature_level
 from .building import Building
-from .origin import origin_of
+from .origin import read_origin
 
 
 def check_project_name(name: str) -> None:
@@ -31,7 +31,7 @@ def check_project_name(name: str) -> None:
         raise ComposeError("a project's name may have only lower-case letters, digits, hyphens and underscores")
 
 
-def load_with_stored(
+def load_project_with_variables(
     find_client: Callable[[], Client], find_files: Callable[[Recall | None], Request], findings: Findings
 ) -> Project:
     """Load a project with the variables that the cluster keeps for its stack. An error in the files needs no login."""
@@ -41,24 +41,26 @@ def load_with_stored(
         if failure.status == 403:  # a key's role or stack; no variable would help
             raise
         try:
-            load(find_files(None), findings)
+            load_project(find_files(None), findings)
         except ComposeError as error:
             raise ComposeError(f"{error}\nThe cluster's variables were not read: {failure}") from None
         raise
     try:
-        project = load(request, findings)
+        project = load_project(request, findings)
     except ComposeError as error:
         if " is not set: " not in str(error):
             raise
         raise ComposeError(f"{error}\nSet each variable, or store it for everybody with `swarm env set`.") from None
     unset = {it["name"] for it in findings.blanks if not it["default"]} - request.variables.keys()
     if unset and not request.stored:
-        findings.warnings += _stored_elsewhere(find_client(), project.name, unset)
+        findings.warnings += _warn_of_other_stacks(find_client(), project.name, unset)
     return project
 
 
-def _stored_elsewhere(client: Client, stack: str, unset: set[str]) -> list[str]:
-    """The folder may have another name here, or the stack's name may come from a `.env` that this machine lacks."""
+def _warn_of_other_stacks(client: Client, stack: str, unset: set[str]) -> list[str]:
+    """Return a warning if other stacks store the missing variables.
+
+    The folder may have another name here, or the stack's name may come from a `.env` that this machine lacks."""
     others = ", ".join(dict.fromkeys(it["Stack"] for it in list_variables(client) if it["Name"] in unset))
     text = (
         f"stack {stack} has no stored variables, but some that it lacks are stored for {others}. If you mean that "
@@ -67,26 +69,31 @@ def _stored_elsewhere(client: Client, stack: str, unset: set[str]) -> list[str]:
     return [text] if others else []
 
 
-def translate_project(client: Client, project: Project, building: Building) -> tuple[Desired, Json]:
+def prepare_project(client: Client, project: Project, building: Building) -> tuple[Desired, Json]:
     """Return what the project asks for, and its origin in git."""
-    found = translate(project, partial(recall_folders, client, project.name))
+    found = translate_project(project, partial(recall_folders, client, project.name))
     _check_linked_name(client, project)
-    found = building.translated(found, project.name)
-    return Desired(project.name, contents=found.contents, **found.desired), origin_of(project, found.builds.values())
+    found = building.apply_options(found, project.name)
+    return Desired(project.name, contents=found.contents, **found.desired), read_origin(project, found.builds.values())
 
 
 def _check_linked_name(client: Client, project: Project) -> None:
-    """A link gives the folder a second name. A second stack under it would begin without the data of the first."""
+    """Reject a stack name that comes from a symlink, if only the real folder's stack exists.
+
+    A second stack would start without the data of the first."""
     folder = project.request.folder
-    linked, real = (stack_name_of(os.path.basename(path)) for path in (folder, os.path.realpath(folder)))
+    linked, real = (to_stack_name(os.path.basename(path)) for path in (folder, os.path.realpath(folder)))
     if project.request.name or project.document.has("name") or real in ("", linked):
         return
-    if _exists(client, real) and not _exists(client, linked):
+    if _has_stack(client, real) and not _has_stack(client, linked):
         raise ClientError(
             f"the link {folder} names the stack {linked}, but the cluster has stack {real}, which is the folder's own "
             f"name. Choose one with --project-name, or set name in the compose file."
         )
 
 
-def _exists(client: Client, stack: str) -> bool:
-    return bool(client.get("/services", filters=of_stack(stack)) or read_history(client, stack, level_of(client)))
+def _has_stack(client: Client, stack: str) -> bool:
+    return bool(
+        client.get("/services", filters=make_stack_filter(stack))
+        or read_history(client, stack, read_feature_level(client))
+    )

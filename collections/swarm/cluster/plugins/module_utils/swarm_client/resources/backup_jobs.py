@@ -6,13 +6,13 @@ import time
 from dataclasses import dataclass, field, replace
 
 from ..api import polling
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError, Kind
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
-from ..rules.remedies import verb
-from ..rules.words import age_text, moment_text, parse_stamp
-from .volumes import path_of
+from ..rules.remedies import advise_verb
+from ..rules.words import format_age, format_stamp, parse_stamp
+from .volumes import make_volume_path
 
 STATE = "_state"  # stands for the cluster's state in the place of a volume's name
 ID = 8  # characters of a backup's id that are shown, as in restic
@@ -46,7 +46,7 @@ class Backup:
 
     def __str__(self) -> str:
         kind = "dump" if self.dump else "backup"
-        return f"{kind} {self.short_id} of {moment_text(self.time)} ({age_text(self.age)} old)"
+        return f"{kind} {self.short_id} of {format_stamp(self.time)} ({format_age(self.age)} old)"
 
 
 @dataclass(frozen=True)
@@ -88,7 +88,7 @@ class Jobs:
         kind, since = "", 0.0
         for waited in poll(self.timeout, POLL):
             try:
-                return parse(Started, self.client.post(path_of(name, action), request))
+                return parse_answer(Started, self.client.post(make_volume_path(name, action), request))
             except ApiError as error:
                 if error.kind not in limits:
                     raise
@@ -102,14 +102,14 @@ class Jobs:
 
     def await_outcome(self, name: str, job: str) -> Outcome:
         """Wait until a job has ended, and report each of its steps."""
-        step, remedy = "", f"see {verb(f'volume backups {name}')}"
+        step, remedy = "", f"see {advise_verb(f'volume backups {name}')}"
         for _waited in poll(self.timeout, POLL):
             found = read_patiently(
-                lambda: self.client.get(path_of(name, "backups")), f"the job may still run, {remedy}"
+                lambda: self.client.get(make_volume_path(name, "backups")), f"the job may still run, {remedy}"
             )
             for outcome in found["Outcomes"]:
                 if outcome["Job"] == job:
-                    return parse(Outcome, outcome)
+                    return parse_answer(Outcome, outcome)
             running = found.get("Job") or {}
             if running.get("ID") != job:
                 raise ClientError("the job's result is not known any more", remedy=remedy)
@@ -126,7 +126,7 @@ class Jobs:
             raise JobFailed(error, name)
         return started
 
-    def refresh(self, name: str, node: str = "") -> None:
+    def refresh_backups(self, name: str, node: str = "") -> None:
         """Let a host read the volume's repository. Raises JobFailed."""
         started = self.start(name, "backups/refresh", {"Node": node})
         if error := replace(self, tell=ignore).await_outcome(name, started.job).error:
@@ -134,7 +134,9 @@ class Jobs:
 
     def plan_restore(self, name: str, request: Json) -> RestorePlan:
         """Ask what a restore would do."""
-        return parse(RestorePlan, self.client.post(path_of(name, "restore"), {**request, "DryRun": True}))
+        return parse_answer(
+            RestorePlan, self.client.post(make_volume_path(name, "restore"), {**request, "DryRun": True})
+        )
 
 
 @dataclass(frozen=True)

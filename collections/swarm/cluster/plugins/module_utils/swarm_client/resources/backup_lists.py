@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from ..api.answers import Json, parse
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import Tell, ignore
 from ..rules import backup_choice
-from ..rules.remedies import verb
+from ..rules.remedies import advise_verb
 from .backup_jobs import Backup, JobFailed, Jobs
-from .volumes import path_of
+from .volumes import make_volume_path
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class BackupList:
         """Return the backups by job id. Volumes that were backed up at the same instant share a job."""
         return {backup.json["Job"]: backup for backup in reversed(self.backups)}
 
-    def choose(self, term: str, tell: Tell) -> Backup:
+    def choose_backup(self, term: str, tell: Tell) -> Backup:
         """Return the backup for an id, a time or "". Only an id chooses a backup of earlier data of this name."""
         until, term = read_time(term), backup_choice.read_id(term)
         try:
@@ -48,11 +48,11 @@ class BackupList:
             if until is None:
                 for text in () if term else self.skipped:
                     tell(f"Warning: volume {self.volume}: {text}")
-                return backup_choice.select_by_id(self.backups, term or self.newest)
+                return backup_choice.select_backup_by_id(self.backups, term or self.newest)
             own = [it for it in self.backups if it.json.get("Series") == self.series or it.id == self.newest]
-            chosen = max(backup_choice.select_until(own, until), key=lambda it: (it.number, it.time))
+            chosen = max(backup_choice.select_backups_until(own, until), key=lambda it: (it.number, it.time))
         except ValueError as error:
-            remedy = f"see {verb(f'volume backups {self.volume}')}"
+            remedy = f"see {advise_verb(f'volume backups {self.volume}')}"
             may_be_far = term and until is None and any(it.json.get("Offsite") for it in self.elsewhere)
             hint = backup_choice.OTHER_IDS if may_be_far else ""
             raise ClientError(f"volume {self.volume}: {error}{hint}", remedy=remedy) from None
@@ -71,20 +71,20 @@ def read_time(term: str) -> datetime | None:
 def pin_time(term: str) -> str:
     """Return a term that means the same on a host with another time zone, and at a later time."""
     until = read_time(term)
-    return backup_choice.time_text(until) if until else term
+    return backup_choice.format_zoned_time(until) if until else term
 
 
 def read_list(client: Client, name: str) -> BackupList:
     """Return the backups that the cluster knows of."""
-    return parse(BackupList, client.get(path_of(name, "backups")))
+    return parse_answer(BackupList, client.get(make_volume_path(name, "backups")))
 
 
 def refresh_list(jobs: Jobs, name: str) -> BackupList:
     """Let a host read the repository, unless that would wait for a backup or a restore."""
-    running = jobs.client.get(path_of(name, "backups")).get("Job")
+    running = jobs.client.get(make_volume_path(name, "backups")).get("Job")
     if not running or running["Action"] == "list":
         try:
-            jobs.refresh(name)
+            jobs.refresh_backups(name)
         except JobFailed as error:  # another host or the off-site copy may still be able to give the backup
             jobs.tell(f"Warning: the list of backups may be out of date: {error.text}")
     return read_list(jobs.client, name)
@@ -92,7 +92,11 @@ def refresh_list(jobs: Jobs, name: str) -> BackupList:
 
 def resolve_time(jobs: Jobs, name: str, term: str) -> str:
     """Return the id for a time. An id and an empty term stay as they are, because a restore resolves those."""
-    return read_list(jobs.client, name).choose(term, jobs.tell).id if read_time(term) else backup_choice.read_id(term)
+    return (
+        read_list(jobs.client, name).choose_backup(term, jobs.tell).id
+        if read_time(term)
+        else backup_choice.read_id(term)
+    )
 
 
 def choose_together(lists: Sequence[BackupList], term: str, tell: Tell) -> dict[str, Backup]:
@@ -101,9 +105,9 @@ def choose_together(lists: Sequence[BackupList], term: str, tell: Tell) -> dict[
     A volume is left out if its backups began later or had ended, as after a change of the service."""
     found = _choose_each(lists, term)
     if not found:
-        lists[0].choose(term, tell)  # it raises the reason
+        lists[0].choose_backup(term, tell)  # it raises the reason
     first = max((it for it in lists if it.volume in found), key=lambda it: found[it.volume].time)
-    anchor = first.choose(term, tell)
+    anchor = first.choose_backup(term, tell)
     chosen = {first.volume: anchor}
     if anchor.dump:  # the agent refuses it, with advice
         return chosen
@@ -131,5 +135,5 @@ def _choose_each(lists: Sequence[BackupList], term: str) -> dict[str, Backup]:
     found = {}
     for backups in lists:
         with contextlib.suppress(ClientError):
-            found[backups.volume] = backups.choose(term, ignore)
+            found[backups.volume] = backups.choose_backup(term, ignore)
     return found

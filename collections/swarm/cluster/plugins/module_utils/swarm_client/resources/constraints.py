@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from ..rules.constraints import ENGINE_LABEL, NODE_LABEL, parsed
+from ..rules.constraints import ENGINE_LABEL, NODE_LABEL, parse_cached_constraints
 from .patch import read
 
 _FIELDS = {
@@ -19,9 +19,9 @@ _FIELDS = {
 _LABELS = {NODE_LABEL: "Spec.Labels", ENGINE_LABEL: "Description.Engine.Labels"}
 
 
-def meets(node: dict[str, Any], constraints: Iterable[str]) -> bool:
+def meets_constraints(node: dict[str, Any], constraints: Iterable[str]) -> bool:
     """Return whether a node of the API meets all constraints. No node meets a malformed constraint."""
-    rules = parsed(tuple(constraints))
+    rules = parse_cached_constraints(tuple(constraints))
     return rules is not None and all(rule.accepts(_read_value(node, rule.key)) for rule in rules)
 
 

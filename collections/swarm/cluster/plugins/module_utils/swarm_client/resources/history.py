@@ -21,19 +21,19 @@ def read_history(client: Client, stack: str, level: int) -> list[Json]:
     return list(client.get(PATH, stack=stack)) if level >= LEVEL else []
 
 
-def services_in(client: Client, entry: Json) -> dict[str, Json]:
+def read_deployed_services(client: Client, entry: Json) -> dict[str, Json]:
     """Return the services of a kept deployment, by name."""
     return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry['ID']}/services")}
 
 
-def forget(client: Client, stack: str) -> None:
+def delete_history(client: Client, stack: str) -> None:
     """Delete the logs, and the history with the old secrets and configs in it."""
     client.delete(PATH, stack=stack)
 
 
-def kept_image_ids(client: Client, stack: str) -> set[str]:
+def read_kept_image_ids(client: Client, stack: str) -> set[str]:
     """Return the images that a rollback may need."""
-    entries = read_history(client, stack, volumes.level_of(client))
+    entries = read_history(client, stack, volumes.read_feature_level(client))
     return {image.partition("@")[2] for entry in entries for image in entry["Images"]} - {""}
 
 
@@ -52,7 +52,7 @@ class Recorder:
         if self._entry is None:
             self._entry = {}
             with self._warn_on_error():
-                if volumes.level_of(self._client) >= LEVEL:
+                if volumes.read_feature_level(self._client) >= LEVEL:
                     known = {key: self._origin[key] for key in _RECORDED if self._origin.get(key)}
                     self._entry = write_once(
                         lambda: self._client.post(PATH, {**known, "Stack": self._stack}),
@@ -80,7 +80,7 @@ class Recorder:
             self._warnings.append(f"the history may lack the backup of {volume}, which can then expire: {error.reason}")
 
     @contextlib.contextmanager
-    def ending(self, success: str) -> Iterator[None]:
+    def record_result(self, success: str) -> Iterator[None]:
         """Record how the block ends."""
         result = "interrupted"
         try:
@@ -107,6 +107,6 @@ class Recorder:
             )
 
 
-def success_of(waited: bool) -> str:
+def name_success(waited: bool) -> str:
     """Return the result of a deployment without an error."""
     return "succeeded" if waited else "submitted"

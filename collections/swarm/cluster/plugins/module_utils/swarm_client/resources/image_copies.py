@@ -14,7 +14,7 @@ PATH = "/swarm-agent/v1/images"
 DONE = "done"
 
 
-def push(
+def push_image(
     client: Client, reference: str, source: str, nodes: Sequence[str], timeout: float
 ) -> Iterator[tuple[str, str]]:
     """Yield each hostname with DONE or its error, as the hosts finish. Raises ClientError."""

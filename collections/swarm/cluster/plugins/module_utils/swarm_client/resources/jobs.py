@@ -8,7 +8,7 @@ from ..api.errors import ClientError
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..rules.remedies import Action
 from .patch import read
-from .volumes import level_of
+from .volumes import read_feature_level
 
 LEVEL = 6
 SUCCEEDED = "succeeded"
@@ -24,7 +24,7 @@ def is_job(service: Json) -> bool:
 
 def require_level(client: Client) -> None:
     """Refuse a cluster that records no runs."""
-    if level_of(client) < LEVEL:
+    if read_feature_level(client) < LEVEL:
         raise ClientError(
             "listing and starting job runs needs release 0.8 on all hosts", remedy=f"upgrade with {Action.UPGRADE()}"
         )

@@ -47,7 +47,7 @@ class LoginError(ClientError):
     """The Docker login cannot be read. The message never contains credentials."""
 
 
-def registry_of(image: str) -> str:
+def parse_registry(image: str) -> str:
     """Return the registry that an image name refers to."""
     first, slash, _rest = image.partition("/")
     is_host = slash and ("." in first or ":" in first or first == "localhost" or first != first.lower())
@@ -60,7 +60,7 @@ def normalize_registry(server: str) -> str:
     return HUB if host in ("index.docker.io", "registry-1.docker.io", "registry.hub.docker.com") else host
 
 
-def header_of(login: Login) -> str:
+def encode_login(login: Login) -> str:
     """Encode a login as the value of X-Registry-Auth."""
     registry = normalize_registry(login["registry"])
     fields = {
@@ -141,10 +141,10 @@ def _ask_helper(helper: str, registry: str) -> Login | None:
     return {"registry": registry, "username": username, "password": secret} if secret else None
 
 
-def headers_for(images: Iterable[str], warnings: list[str]) -> list[str]:
+def collect_login_headers(images: Iterable[str], warnings: list[str]) -> list[str]:
     """Return this machine's logins for the registries of these images, and for no other, as headers."""
     logins = Logins({"with_registry_auth": True}, warnings)
-    return sorted({header for image in images if (header := logins.header(image))})
+    return sorted({header for image in images if (header := logins.find_header(image))})
 
 
 class Logins:
@@ -154,7 +154,7 @@ class Logins:
         self._warnings = warnings
         self._use_docker = bool(params.get("with_registry_auth"))
         self._headers = {
-            normalize_registry(login["registry"]): header_of(login) for login in params.get("registry_auth") or []
+            normalize_registry(login["registry"]): encode_login(login) for login in params.get("registry_auth") or []
         }
         self._declared = set(self._headers)
         self._controller = {
@@ -163,16 +163,16 @@ class Logins:
         }
         self._labels: dict[tuple[str, str], str] = {}
 
-    def header(self, image: str) -> str:
+    def find_header(self, image: str) -> str:
         """Return X-Registry-Auth for an image, or "" if there are no credentials for its registry."""
-        registry = registry_of(image)
+        registry = parse_registry(image)
         if registry not in self._headers:
             self._headers[registry] = self._read_login_header(registry) if self._use_docker else ""
         return self._headers[registry]
 
     def is_declared(self, image: str) -> bool:
         """Return whether `registry_auth` names the login for an image. Any other login was found on a machine."""
-        return registry_of(image) in self._declared
+        return parse_registry(image) in self._declared
 
     def _read_login_header(self, registry: str) -> str:
         try:
@@ -180,9 +180,9 @@ class Logins:
         except LoginError as error:
             self._warnings.append(f"a Docker login for {registry} is not used: {error}")
             login = None
-        return header_of(login) if login else self._controller.get(registry, "")
+        return encode_login(login) if login else self._controller.get(registry, "")
 
-    def label(self, header: str, stored: str) -> str:
+    def make_label(self, header: str, stored: str) -> str:
         """Return the label for these credentials. It equals `stored` if they have not changed."""
         salt = stored[:16] if re.fullmatch(r"[0-9a-f]{16}:[0-9a-f]{64}", stored) else ""
         if (header, salt) not in self._labels:  # the hash is slow, so the services of a run share it

@@ -18,12 +18,12 @@ _SCP = re.compile(r"(?:[^/]*@)?(?P<host>[^/:]+):(?P<path>.*)")
 _PROTOCOL_PARTS = re.compile(r"^(v3|scm)/|(?<=/)_git/")  # Azure DevOps and Bitbucket have them in one protocol only
 
 
-def commit_of(entry: Json) -> str:
+def read_commit(entry: Json) -> str:
     """Return the commit of an origin or a history entry, without "-dirty" and the list of services; "" if none."""
     return str(entry.get("Commit", "")).partition(_ONLY)[0].strip().removesuffix("-dirty")
 
 
-def limited_to(origin: Json, services: list[str]) -> Json:
+def limit_origin(origin: Json, services: list[str]) -> Json:
     """Mark the origin as a deployment of only these services, if any. Other services may run another commit."""
     commit = f"{origin.get('Commit', '')} {_ONLY}{', '.join(services)})".strip()
     return {**origin, "Commit": commit} if services else origin
@@ -40,7 +40,7 @@ def has_deployed(entry: Json, service: str) -> bool:
     return not named.endswith(")") or service in named[:-1].split(", ")  # the cluster cuts a long list off
 
 
-def remote_of(url: str) -> str:
+def normalize_remote(url: str) -> str:
     """Return HOST/PATH without the protocol, the port and the login, which may be a token; "" for a local path."""
     found = _URL.fullmatch(url.lower()) or _SCP.fullmatch(url.lower())
     if not found or not found["host"]:
@@ -54,19 +54,19 @@ def is_known(source: Json) -> bool:
     return bool(source.get("Remote") or source.get("Roots"))
 
 
-def remembered(entries: list[Json]) -> Json:
+def read_last_source(entries: list[Json]) -> Json:
     """Return the source in a stack's history; {} if it has none."""
     return dict(entries[-1].get("Source") or {}) if entries else {}
 
 
 def is_same(origin: Json, entries: list[Json]) -> bool:
     """Return whether the stack with this history belongs to the origin's project. Without a known source, it does."""
-    ours, theirs = origin.get("Source") or {}, remembered(entries)
+    ours, theirs = origin.get("Source") or {}, read_last_source(entries)
     if not is_known(theirs):
         return True
     if not is_known(ours) or ours["Path"] != theirs["Path"]:
         return False
-    deployed = {commit_of(entry) for entry in entries if entry.get("Source") == theirs}
+    deployed = {read_commit(entry) for entry in entries if entry.get("Source") == theirs}
     if ours["Roots"] and theirs["Roots"]:  # an entry that inherited its source may have another repository's commit
         deployed = set()
     is_related = not {*deployed, *theirs["Roots"]}.isdisjoint([*origin["Ancestors"], *ours["Roots"]])
@@ -83,28 +83,28 @@ def _is_same_remote(one: str, other: str, is_related: bool) -> bool:
     return is_same_path and (host == other_host or is_alias or is_related)
 
 
-def to_remember(origin: Json, entries: list[Json]) -> Json:
+def choose_next_source(origin: Json, entries: list[Json]) -> Json:
     """Return the source for the next entry. Another clone of the same project only fills in missing fields."""
-    ours, theirs = origin.get("Source") or {"Remote": "", "Roots": [], "Path": ""}, remembered(entries)
+    ours, theirs = origin.get("Source") or {"Remote": "", "Roots": [], "Path": ""}, read_last_source(entries)
     if is_known(theirs) and (origin.get("GitError") or is_same(origin, entries)):
         return {key: theirs[key] or ours[key] for key in theirs}
     return dict(ours) if is_known(ours) or theirs else {}
 
 
-def mismatch(stack: str, origin: Json, entries: list[Json]) -> str:
+def describe_mismatch(stack: str, origin: Json, entries: list[Json]) -> str:
     """Return why the stack belongs to another project, or ""."""
     if is_same(origin, entries):
         return ""
-    ours, theirs = _describe_source(origin.get("Source") or {}), _describe_source(remembered(entries))
+    ours, theirs = _describe_source(origin.get("Source") or {}), _describe_source(read_last_source(entries))
     if error := origin.get("GitError"):
         return f"stack {stack} was deployed from {theirs}, but these files may come from elsewhere, because {error}"
     return f"stack {stack} was deployed from {theirs}, but these files come from {ours}"
 
 
-def unknown_commit(origin: Json, entries: list[Json]) -> str:
+def find_unknown_commit(origin: Json, entries: list[Json]) -> str:
     """Return the last commit of a history that has no source yet, if a full clone descends from none of its commits."""
-    commits = [commit_of(entry) for entry in entries if commit_of(entry)]
-    if is_known(remembered(entries)) or not (origin.get("Source") or {}).get("Roots"):
+    commits = [read_commit(entry) for entry in entries if read_commit(entry)]
+    if is_known(read_last_source(entries)) or not (origin.get("Source") or {}).get("Roots"):
         return ""
     return commits[-1] if commits and set(commits).isdisjoint(origin["Ancestors"]) else ""
 

@@ -20,7 +20,7 @@ def split_label(name: str) -> tuple[str, str]:
     return (found[1], f"swarm.http.{found[2]}") if found else ("", name)
 
 
-def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
+def read_route_claims(labels: dict[str, str]) -> set[tuple[str, str]]:
     """Return the host names and paths that a service's labels request."""
     routes: dict[str, dict[str, str]] = {}
     for name, text in labels.items():
@@ -34,20 +34,20 @@ def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
     }
 
 
-def route_list(client: Client) -> Json:
+def read_routes(client: Client) -> Json:
     """Return the cluster's Routes and Routers. An agent of an earlier release has none."""
     return dict(client.find("/swarm-agent/v1/routes") or {"Routes": [], "Routers": []})
 
 
-def routers_of(client: Client, nodes: list[Json]) -> list[Json]:
+def read_routers(client: Client, nodes: list[Json]) -> list[Json]:
     """Summarize the routers. A cluster without any costs no request."""
     if not any(labels_of(node).get(ROUTER_LABEL) == "true" for node in nodes):
         return []
     keys = {"id": "NodeID", "hostname": "Hostname", "state": "State", "version": "Version", "error": "Error"}
-    return [{key: router[name] for key, name in keys.items()} for router in route_list(client)["Routers"]]
+    return [{key: router[name] for key, name in keys.items()} for router in read_routes(client)["Routers"]]
 
 
-def router_problem(router: Json) -> str:
+def describe_router_problem(router: Json) -> str:
     """Return why a router does not serve the latest routes; "" if it does."""
     reason = f": {router['error']}" if router["error"] else ""
     return "" if router["state"] == "ready" else f"the router on {router['hostname']} is {router['state']}{reason}"
@@ -57,7 +57,7 @@ def find_floating_problems(client: Client, addresses: list[str]) -> list[str]:
     """Return why these floating addresses do not have one holder each. A good result is rechecked after ELECTION."""
     for pause in (0, ELECTION) if addresses else ():
         time.sleep(pause)
-        known = {one["Address"]: one["Problem"] for one in route_list(client).get("Floating", ())}
+        known = {one["Address"]: one["Problem"] for one in read_routes(client).get("Floating", ())}
         if found := list(filter(None, (known.get(one, f"no router reports {one}") for one in addresses))):
             return found
     return []

@@ -10,7 +10,7 @@ from ..api.polling import poll
 from ..rules.values import SECOND
 from . import rollout, volumes
 from .patch import Option, plan, read, write
-from .registry_logins import LOGIN_LABEL, Logins, registry_of
+from .registry_logins import LOGIN_LABEL, Logins, parse_registry
 from .service_table import OPTIONS
 from .service_values import BLANKS, MODES, image_name, mode_of, mode_options, octal, set_of_objects, with_label_options
 
@@ -131,7 +131,7 @@ class Services:
 
     def client_for(self, image):
         """Return a client that sends the credentials for the image's registry, if there are any."""
-        header = self.logins.header(image)
+        header = self.logins.find_header(image)
         return self.client.with_login(header) if header else self.client
 
     def look_up(self, image, otherwise):
@@ -147,9 +147,9 @@ class Services:
             if not error.no_cluster:
                 self.failures[image] = error
                 hint = ""
-                if error.status in (401, 403) and not self.logins.header(image):
+                if error.status in (401, 403) and not self.logins.find_header(image):
                     remedy = "run `docker login`, or set registry_auth in Ansible"
-                    hint = f" No credentials for {registry_of(image)} were given: {remedy}."
+                    hint = f" No credentials for {parse_registry(image)} were given: {remedy}."
                 fact = f"cannot resolve image {image}: {error.reason.rstrip('.')}."
                 self.warnings.append(f"{fact} {otherwise}{hint}")
                 self.unresolved[image] = (self.warnings[-1], hint and fact + hint)
@@ -202,12 +202,12 @@ class Services:
     def log_in(self, change, current):
         """Plan an update if the service does not have the given credentials yet. It replaces no running task."""
         image = read(change.wanted, IMAGE) or ""
-        header = self.logins.header(image)
+        header = self.logins.find_header(image)
         stored = (change.wanted.get("Labels") or {}).get(LOGIN_LABEL, "")
-        if header and (label := self.logins.label(header, stored)) != stored:
+        if header and (label := self.logins.make_label(header, stored)) != stored:
             if self._needs_proof(image, current) and (failure := self._try_login(image)):
                 warning = (
-                    f"your Docker login for {registry_of(image)} is not stored for {image_name(image)}, because it "
+                    f"your Docker login for {parse_registry(image)} is not stored for {image_name(image)}, because it "
                     f"cannot read that image ({failure}). The service keeps its stored login, if it has one."
                 )
                 self.warnings += [] if warning in self.warnings else [warning]
@@ -218,7 +218,7 @@ class Services:
     def _needs_proof(self, image, current):
         """Return whether this machine's login could replace a better one. GitHub's runners have a login of their own,
         and the docker CLI stores a login without our label."""
-        is_same_registry = current is not None and registry_of(read(current, IMAGE) or "") == registry_of(image)
+        is_same_registry = current is not None and parse_registry(read(current, IMAGE) or "") == parse_registry(image)
         return is_same_registry and not self.logins.is_declared(image)
 
     def _try_login(self, image):
@@ -234,9 +234,9 @@ class Services:
         """Return the client that declares a service. The cluster stores any login that it sends, so a login that needs
         a proof goes only with the label that `log_in` has set."""
         image, label = read(spec, IMAGE) or "", _without_login(spec)[1]
-        header = self.logins.header(image)
+        header = self.logins.find_header(image)
         if header and self._needs_proof(image, read(service, "Spec")):
-            is_proven = label and self.logins.label(header, label) == label
+            is_proven = label and self.logins.make_label(header, label) == label
             return self.client_for(image) if is_proven else self.client
         return self.client_for(image)
 

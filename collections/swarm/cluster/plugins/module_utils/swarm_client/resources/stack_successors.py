@@ -6,13 +6,13 @@ from typing import Any
 
 from ..api.answers import Json
 from .patch import read
-from .routes import claims_of
+from .routes import read_route_claims
 
 PRUNE = "--prune (prune in Ansible)"
 _OF_THE_SYSTEM = ("/dev/", "/etc/localtime", "/etc/timezone", "/proc/", "/run/", "/sys/", "/var/run/")
 
 
-def is_of_the_system(path: str) -> bool:
+def is_system_path(path: str) -> bool:
     """Return whether a host path belongs to the operating system, and so holds no service's data."""
     return f"{path}/".startswith(_OF_THE_SYSTEM)
 
@@ -25,7 +25,7 @@ def _list_data_mounts(spec: Json) -> set[tuple[str, str]]:
         if not source or mount.get("ReadOnly"):
             continue
         is_private = ".Service." in source or mount.get("Type") == "content"  # each task has its own copy of content
-        if not is_private and not is_of_the_system(source):
+        if not is_private and not is_system_path(source):
             found.add((source, mount["Target"].rstrip("/")))
     return found
 
@@ -35,7 +35,7 @@ def _list_exclusive_claims(spec: Json) -> set[tuple[Any, ...]]:
     return {
         *(("data", source) for source, _target in _list_data_mounts(spec)),
         *(("port", port["PublishedPort"], port.get("Protocol") or "tcp") for port in ports),
-        *(("name", *claim) for claim in claims_of(spec.get("Labels") or {})),
+        *(("name", *claim) for claim in read_route_claims(spec.get("Labels") or {})),
     }
 
 
@@ -49,20 +49,20 @@ def shares_data(old: Json, new: Json) -> bool:
     return any(claim[0] == "data" for claim in _list_exclusive_claims(old) & _list_exclusive_claims(new))
 
 
-def inherited_data(old: Json, new: Json) -> str:
+def find_inherited_data(old: Json, new: Json) -> str:
     """Return a source that both specs write to at the same path, as after a rename; "" if none or `old` is stopped.
 
     A replicated job counts as stopped."""
     is_stopped = read(old, "Mode.Replicated.Replicas") == 0 or "ReplicatedJob" in (old.get("Mode") or {})
-    return "" if is_stopped else same_data(old, new)
+    return "" if is_stopped else find_shared_data(old, new)
 
 
-def same_data(one: Json, other: Json) -> str:
+def find_shared_data(one: Json, other: Json) -> str:
     """Return a source that both specs write to at the same path, whether or not they run; "" if there is none."""
     return min((source for source, _target in _list_data_mounts(one) & _list_data_mounts(other)), default="")
 
 
-def second_writer(new: str, old: str, source: str) -> str:
+def describe_second_writer(new: str, old: str, source: str) -> str:
     """Return the message for a new service that would write to an old service's data."""
     return (
         f"service {new} would write to {source} while {old}, which is not in the files, still does. If you renamed "
@@ -70,7 +70,7 @@ def second_writer(new: str, old: str, source: str) -> str:
     )
 
 
-def hands_over(before: Json, after: Json, taker: Json) -> bool:
+def frees_claim(before: Json, after: Json, taker: Json) -> bool:
     """Return whether a change of one service frees a port or a route that another one asks for."""
     return any(
         claim[0] != "data"

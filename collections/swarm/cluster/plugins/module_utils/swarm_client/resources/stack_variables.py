@@ -46,7 +46,7 @@ class VariablesChanged(ClientError):
     """A deployment's files were read with other variables than the cluster has now."""
 
 
-def digest_of(variables: Variables) -> str:
+def digest_variables(variables: Variables) -> str:
     """Return a digest of all names, values and files."""
     entries = sorted((name, it.value, list(it.files)) for name, it in variables.items())
     return hashlib.sha256(json.dumps(entries).encode()).hexdigest()
@@ -131,11 +131,11 @@ def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_r
         raise ClientError(too_old if error.status == 404 else error.reason) from None
 
 
-def encoded(value: Json) -> str:
+def encode_option(value: Json) -> str:
     """Encode a value as one string for a module's no_log option, so that Ansible does not mask each word of it."""
     return base64.b64encode(json.dumps(value).encode()).decode()
 
 
-def decoded(text: str) -> Json:
+def decode_option(text: str) -> Json:
     """Decode the value of a module's no_log option."""
     return dict(json.loads(base64.b64decode(text)))

@@ -15,7 +15,7 @@ PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
 
 
-def path_of(name: str, action: str = "") -> str:
+def make_volume_path(name: str, action: str = "") -> str:
     """Return the API's path of a volume, or of one of its routes. Raises ClientError."""
     if not name or "/" in name:
         raise ClientError(f"{name!r} is not a volume name")
@@ -26,20 +26,20 @@ def _read_list(client: Client, path: str, **query: str) -> list[Json]:
     return list(client.find(path, **query) or ())  # an agent of an earlier release has no volumes
 
 
-def level_of(client: Client) -> int:
+def read_feature_level(client: Client) -> int:
     """Return the cluster's feature level; 0 if its agents know of none."""
     found = client.find("/swarm-agent/v1/level")
     return int(found["Cluster"]) if found else 0
 
 
-def managed_volumes(client: Client) -> list[Json]:
+def list_managed_volumes(client: Client) -> list[Json]:
     """Return all managed volumes, as the API returns them."""
     return _read_list(client, PATH)
 
 
-def owned_by(client: Client, node_id: str) -> list[Json]:
+def list_owned_volumes(client: Client, node_id: str) -> list[Json]:
     """Return the volumes whose data is on this node."""
-    return [volume for volume in managed_volumes(client) if volume["NodeID"] == node_id]
+    return [volume for volume in list_managed_volumes(client) if volume["NodeID"] == node_id]
 
 
 def list_drain_warnings(client: Client, node_id: str) -> list[str]:
@@ -52,9 +52,9 @@ def is_leaving(volume: Json) -> bool:
     return bool(volume.get("Move") or (volume["Services"] and not volume.get("Problem")))
 
 
-def summary(client: Client, volume: Json) -> Json:
+def summarize_volume(client: Client, volume: Json) -> Json:
     """Return a volume in the format that modules return."""
-    backups = client.find(path_of(volume["Name"], "backups"))  # it may have been removed meanwhile
+    backups = client.find(make_volume_path(volume["Name"], "backups"))  # it may have been removed meanwhile
     health: Json = backups["Health"] if backups else {"State": "none"}
     move, last = volume.get("Move"), health.get("Last") or {}
     proof, offsite = volume.get("Proof") or {}, volume.get("Offsite") or {}
@@ -95,7 +95,7 @@ def summary(client: Client, volume: Json) -> Json:
     }
 
 
-def volume_status(volume: Json) -> str:
+def describe_volume_state(volume: Json) -> str:
     """Return a volume's state for messages, with the progress of its move or its problem."""
     if move := volume.get("Move"):
         progress = f"{move['Phase']}, {move['Copied'] >> 20} of {move['Size'] >> 20} MiB"

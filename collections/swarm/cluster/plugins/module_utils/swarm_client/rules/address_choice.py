@@ -84,12 +84,12 @@ def is_behind_nat(outside: str, own: Collection[str]) -> bool:
     return is_address(outside) and ":" not in outside and is_public(outside) and not any(map(is_public, own))
 
 
-def by_preference(addresses: Collection[str], hint: str, unwired: Collection[str]) -> list[str]:
+def sort_addresses(addresses: Collection[str], hint: str, unwired: Collection[str]) -> list[str]:
     """Sort addresses of which several may work: private before public, then the hint, then wired before unwired."""
     return sorted(dict.fromkeys(addresses), key=lambda it: (is_public(it), it != hint, it in unwired))
 
 
-def choose_by_paths(
+def choose_reachable_addresses(
     candidates: Mapping[str, Sequence[str]], arrived: Collection[Path], fallbacks: Mapping[str, str]
 ) -> dict[str, str]:
     """Give each host the first of its candidates that exchanges packets with the most other hosts.

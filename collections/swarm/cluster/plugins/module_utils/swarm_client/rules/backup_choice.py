@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Protocol, TypeVar
 
-from .words import moment_text, parse_stamp
+from .words import format_stamp, parse_stamp
 
 HELP = (
     'its id, or a time such as yesterday, "2 hours ago" or "2026-03-02 14:00" (default: the last one made or restored)'
@@ -87,27 +87,27 @@ def _read_moment(found: re.Match[str], now: float) -> datetime:
     hour, minute, second = (int(found[name] or 0) for name in ("hour", "minute", "second"))
     start = datetime.fromisoformat(str(day)).replace(hour=hour, minute=minute, second=second, tzinfo=zone)
     if start.timestamp() > now + 60:  # the clocks of a laptop and a host differ a little
-        raise ValueError(f"{time_text(start.astimezone(zone))} is in the future")
+        raise ValueError(f"{format_zoned_time(start.astimezone(zone))} is in the future")
     length = 1 if found["second"] else 60 if found["hour"] else 86400
     last = (start + timedelta(seconds=length - 1)).timestamp()
     return datetime.fromtimestamp(min(last, max(int(now), start.timestamp())), zone).astimezone(zone)
 
 
-def time_text(moment: datetime) -> str:
+def format_zoned_time(moment: datetime) -> str:
     """Format a time with its zone, in a form that `read_time` accepts."""
     return f"{moment:%Y-%m-%d %H:%M:%S} {moment.isoformat()[19:] if moment.utcoffset() else 'UTC'}"
 
 
-def select_until(backups: Sequence[B], until: datetime) -> list[B]:
+def select_backups_until(backups: Sequence[B], until: datetime) -> list[B]:
     """Return the backups up to a time, in their order. Raises ValueError if there is none."""
     selected = [backup for backup in backups if parse_stamp(backup.time) <= until.timestamp()]
     if not selected:
-        oldest = f"; the oldest listed backup is from {moment_text(min(it.time for it in backups))}" if backups else ""
-        raise ValueError(f"there is no backup up to {time_text(until)}{oldest}")
+        oldest = f"; the oldest listed backup is from {format_stamp(min(it.time for it in backups))}" if backups else ""
+        raise ValueError(f"there is no backup up to {format_zoned_time(until)}{oldest}")
     return selected
 
 
-def select_by_id(backups: Sequence[B], prefix: str) -> B:
+def select_backup_by_id(backups: Sequence[B], prefix: str) -> B:
     """Return the one backup whose id begins with `prefix`. Raises ValueError."""
     selected = [backup for backup in backups if backup.id.startswith(prefix)]
     if len(prefix) < SHORTEST_ID or len({backup.id for backup in selected}) > 1:
@@ -122,4 +122,4 @@ def select_by_id(backups: Sequence[B], prefix: str) -> B:
 def describe_choice(backup: Listed, until: datetime) -> str:
     """Say which backup a time has chosen, in that time's zone."""
     made = datetime.fromtimestamp(parse_stamp(backup.time), until.tzinfo)
-    return f"The newest backup up to {time_text(until)} is {backup.id[:8]} of {time_text(made)}."
+    return f"The newest backup up to {format_zoned_time(until)} is {backup.id[:8]} of {format_zoned_time(made)}."

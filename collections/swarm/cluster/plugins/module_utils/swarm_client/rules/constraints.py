@@ -52,16 +52,16 @@ class Constraint:
         return inside is self.equal
 
 
-def parse(expressions: Iterable[str]) -> tuple[Constraint, ...]:
+def parse_constraints(expressions: Iterable[str]) -> tuple[Constraint, ...]:
     """Parse the constraints of a placement. Raises ConstraintError at the first that is malformed."""
     return tuple(_parse_constraint(expression) for expression in expressions)
 
 
 @functools.lru_cache(maxsize=4096)
-def parsed(expressions: tuple[str, ...]) -> tuple[Constraint, ...] | None:
+def parse_cached_constraints(expressions: tuple[str, ...]) -> tuple[Constraint, ...] | None:
     """Parse constraints, with a cache. Returns None if a constraint is malformed; no node satisfies such a list."""
     try:
-        return parse(expressions)
+        return parse_constraints(expressions)
     except ConstraintError:
         return None
 

@@ -6,7 +6,7 @@ NO_PYTHON = 78
 """The exit code of an agent whose Python is gone: EX_CONFIG of sysexits.h. systemd does not restart it then."""
 
 
-def manager_warning(count: int) -> str:
+def check_manager_count(count: int) -> str:
     """Return a warning if the number of managers is zero or even, otherwise ""."""
     if count == 0:
         return "No host is in the group managers; a cluster needs one."

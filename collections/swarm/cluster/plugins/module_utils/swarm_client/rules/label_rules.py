@@ -54,7 +54,7 @@ class Label(NamedTuple):
     is_internal: bool = False  # the programs set it
     level_with_zone: int = 0  # of a schedule: the level that a time zone needs
 
-    def level_for(self, value: str) -> int:
+    def find_level(self, value: str) -> int:
         """Return the feature level that the label needs with this value. A repository may end with a slash."""
         if self.level_with_zone and has_zone(value):
             return self.level_with_zone

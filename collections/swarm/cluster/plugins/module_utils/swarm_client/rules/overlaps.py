@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from .subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, WIDEST, find_free, span
+from .subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, WIDEST, find_free_subnet, to_span
 
 Facts = Mapping[str, Any]
 Use = Mapping[str, str]  # kind, subnet and place
@@ -22,7 +22,9 @@ VITAL = ("gateway", "DNS server", "address")  # a host that loses one of these l
 NEW_POOL = "set swarm_cluster_address_pools to a range that no host, VPN or cloud network uses"
 
 
-def uses(addresses: Iterable[Facts], routes: Iterable[Facts], resolvers: Mapping[str, Sequence[str]]) -> list[Use]:
+def list_used_addresses(
+    addresses: Iterable[Facts], routes: Iterable[Facts], resolvers: Mapping[str, Sequence[str]]
+) -> list[Use]:
     """Return the addresses and routes that a host uses, except on the cluster's own links.
 
     The arguments are the output of `ip -j -4 address` and `ip -j -4 route show table all`, and the host's DNS servers
@@ -44,7 +46,9 @@ def uses(addresses: Iterable[Facts], routes: Iterable[Facts], resolvers: Mapping
     return sorted(listed, key=lambda use: ((*VITAL, "route").index(use["kind"]), _parse_subnet(use["subnet"])))
 
 
-def report(hosts: Mapping[str, Facts], pools: Sequence[str], size: int) -> tuple[dict[str, list[Use]], list[str]]:
+def report_overlaps(
+    hosts: Mapping[str, Facts], pools: Sequence[str], size: int
+) -> tuple[dict[str, list[Use]], list[str]]:
     """Return the findings by host, and the warnings. `pools` and `size` apply if the cluster does not exist yet."""
     networks = {subnet: name for facts in hosts.values() for subnet, name in facts.get("overlays", {}).items()}
     planned = not networks
@@ -75,7 +79,7 @@ def predict_ingress_subnet(used: Sequence[Use], pools: Sequence[str], size: int)
     """Return the subnet that a new cluster gives to its ingress network, if its first manager uses these addresses.
 
     It disregards the widest routes first if they leave no room."""
-    vital = [span(use["subnet"]) for use in used if use["kind"] in VITAL]
+    vital = [to_span(use["subnet"]) for use in used if use["kind"] in VITAL]
     routes = sorted(
         (_parse_subnet(use["subnet"]) for use in used if use["kind"] not in VITAL), key=lambda one: one.prefixlen
     )
@@ -83,7 +87,7 @@ def predict_ingress_subnet(used: Sequence[Use], pools: Sequence[str], size: int)
         _parse_subnet(pool) for pool in pools or DEFAULT_POOL if _is_ipv4(pool)
     ]  # the agent reports the others
     size = size if pools and 0 < size <= 32 else DEFAULT_SUBNET_SIZE
-    found = find_free(valid_pools, size, vital, [span(str(route)) for route in routes])
+    found = find_free_subnet(valid_pools, size, vital, [to_span(str(route)) for route in routes])
     return _parse_subnet(found) if found else None
 
 

@@ -64,7 +64,7 @@ class Remedy:
         return for_ansible.format(",".join(self.arguments))
 
 
-def verb(words: str) -> Remedy:
+def advise_verb(words: str) -> Remedy:
     """Advise a verb that both `swarm` and `swarmctl` have."""
     return Action.VERB(words)
 

@@ -115,7 +115,7 @@ WantedBy=multi-user.target
 """
 
 
-def parse(text: object) -> ipaddress.IPv4Address:
+def parse_address(text: object) -> ipaddress.IPv4Address:
     """Read a floating address. Raises ValueError."""
     try:
         address = ipaddress.IPv4Address(str(text))
@@ -128,11 +128,11 @@ def parse(text: object) -> ipaddress.IPv4Address:
 
 def _derive_identity(address: str) -> tuple[int, int]:
     """Return the last byte of the multicast group, and the router id. No two addresses of a /18 share both."""
-    group, number = divmod(int(parse(address)) % 2**14, 255)
+    group, number = divmod(int(parse_address(address)) % 2**14, 255)
     return 160 + group, 1 + number
 
 
-def group_of(address: str) -> str:
+def derive_multicast_group(address: str) -> str:
     """Return the multicast group of a floating address.
 
     It is not VRRP's usual group, where a gateway or another keepalived may use any router id. It is in 224.0.0.0/24,
@@ -140,12 +140,12 @@ def group_of(address: str) -> str:
     return f"224.0.0.{_derive_identity(address)[0]}"
 
 
-def files(address: str, link: str, usage: str) -> dict[str, str]:
+def render_files(address: str, link: str, usage: str) -> dict[str, str]:
     """Return the content of each file by its path. `usage`: the output of `keepalived --help`."""
     # keepalived 2.3 locks the pid file of each part that it was built with, even of those that do not run.
     parts = [part for part in ("vrrp", "checkers", "bfd") if f"--{part}_pid" in usage]
     pid_files = " ".join(f"--{part}_pid /run/swarm-address/{part}.pid" for part in parts)
-    group, number = group_of(address), _derive_identity(address)[1]
+    group, number = derive_multicast_group(address), _derive_identity(address)[1]
     return {
         CHECK_FILE: _CHECK,
         CONFIG_FILE: _CONFIG.format(

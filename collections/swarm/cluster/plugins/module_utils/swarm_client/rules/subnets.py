@@ -28,14 +28,14 @@ Span = tuple[int, int]
 
 
 @functools.lru_cache(1 << 14)
-def span(subnet: str) -> tuple[int, int]:
+def to_span(subnet: str) -> tuple[int, int]:
     """Return the first and the last address of a subnet or an address, as numbers. Raises ValueError."""
     network = ipaddress.ip_network(subnet, strict=False)
     offset = _IPV6 if network.version == 6 else 0
     return int(network.network_address) + offset, int(network.broadcast_address) + offset
 
 
-def find_free(
+def find_free_subnet(
     pools: Sequence[ipaddress.IPv4Network], size: int, held: Collection[Span], routes: Sequence[Span]
 ) -> str | None:
     """Return the first subnet with the prefix length `size` that overlaps nothing `held`, or None. It also avoids the
@@ -55,7 +55,7 @@ def _search_pools(pools: Sequence[ipaddress.IPv4Network], size: int, taken: Sequ
     for pool in pools:
         prefix = max(size, pool.prefixlen)
         width = 1 << (32 - prefix)
-        preferred = [span(f"{DEFAULT_START}/{prefix}")[0]] if str(pool) in DEFAULT_POOL else []
+        preferred = [to_span(f"{DEFAULT_START}/{prefix}")[0]] if str(pool) in DEFAULT_POOL else []
         for candidate in (*preferred, int(pool.network_address)):
             for first, last in taken:
                 if first < candidate + width and last >= candidate:

@@ -6,19 +6,19 @@ from collections.abc import Sequence
 from datetime import datetime
 
 
-def counted(number: float, one: str, many: str = "") -> str:
+def format_count(number: float, one: str, many: str = "") -> str:
     """Return the number with its noun: "1 slot", "2 slots".
 
     Give `many` if it is not `one` with an s: "task is", "tasks are"."""
     return f"{round(number, 6) if number % 1 else int(number)} {one if number == 1 else many or one + 's'}"
 
 
-def one_line(text: str, most: int) -> str:
+def to_one_line(text: str, most: int) -> str:
     """Return another program's text for a terminal or a log: printable, on one line, at most `most` characters."""
     return "".join(filter(str.isprintable, " ".join(text.split())))[:most]
 
 
-def size_text(size: int, *, binary: bool = False) -> str:
+def format_size(size: int, *, binary: bool = False) -> str:
     """Format a size for display. As in the docker CLI, disks have decimal units and memory has `binary` ones."""
     if size < 0:
         return "size unknown"
@@ -29,26 +29,26 @@ def size_text(size: int, *, binary: bool = False) -> str:
     return f"{amount:.{4 if binary else 3}g} {units[0]}"
 
 
-def age_text(seconds: float) -> str:
+def format_age(seconds: float) -> str:
     """Format a length of time in its largest useful unit: "90 minutes", "7 hours"."""
     for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
         if seconds >= 2 * length:
-            return counted(seconds // length, unit)
-    return counted(max(0, seconds // 1), "second")
+            return format_count(seconds // length, unit)
+    return format_count(max(0, seconds // 1), "second")
 
 
-def listed(names: Sequence[str], most: int = 3) -> str:
+def join_names(names: Sequence[str], most: int = 3) -> str:
     """Join names in a sentence: "a and b", "a, b, c and 2 more"."""
     parts = [*names[:most], f"{len(names) - most} more"] if len(names) > most else names
     return " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
 
 
-def headed(name: str, text: str) -> str:
+def prefix_name(name: str, text: str) -> str:
     """Return `NAME: TEXT`, or only the text if it begins with the name."""
     return text if not name or text.startswith(f"{name} ") else f"{name}: {text}"
 
 
-def moment_text(stamp: str) -> str:
+def format_stamp(stamp: str) -> str:
     """Format a time of the API for display."""
     return f"{stamp[:10]} {stamp[11:19]} UTC"
 

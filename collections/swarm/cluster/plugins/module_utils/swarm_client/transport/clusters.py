@@ -31,38 +31,40 @@ class Cluster:
     managers: tuple[str, ...]
 
 
-def home() -> Path:
+def find_config_folder() -> Path:
     """Return the folder of the command's configuration."""
     return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config").absolute() / "swarm"
 
 
-def load(name: str) -> Cluster:
+def load_cluster(name: str) -> Cluster:
     """Return the cluster that is stored under a name. It has no managers if it is new or unfinished."""
     if not _NAME.fullmatch(name):
         raise ClientError(
             f"{name!r} is not a valid cluster name: use up to 63 letters, digits, dots, dashes and underscores"
         )
-    folder = home() / "clusters" / name
+    folder = find_config_folder() / "clusters" / name
     return Cluster(name, folder / "inventory.yml", tuple(_read_file(folder / "managers").split()))
 
 
-def names() -> list[str]:
+def list_names() -> list[str]:
     """Return the names of all clusters, also of unfinished ones."""
-    found = (folder.name for folder in home().glob("clusters/*") if os.path.lexists(folder / "inventory.yml"))
+    found = (
+        folder.name for folder in find_config_folder().glob("clusters/*") if os.path.lexists(folder / "inventory.yml")
+    )
     return sorted(filter(_NAME.fullmatch, found))
 
 
-def current() -> str:
+def read_current_name() -> str:
     """Return the name of the current cluster, or ""."""
-    return _read_file(home() / "current").strip()
+    return _read_file(find_config_folder() / "current").strip()
 
 
-def find(name: str | None) -> Cluster | None:
+def find_cluster(name: str | None) -> Cluster | None:
     """Return the named cluster. Without a name, return the current one if there is one. Raises ClientError."""
-    name = name or current()
+    name = name or read_current_name()
     if not name:
         return None
-    cluster = load(name)
+    cluster = load_cluster(name)
     if cluster.managers:
         return cluster
     if cluster.inventory.exists():
@@ -70,17 +72,17 @@ def find(name: str | None) -> Cluster | None:
     raise ClientError(f"there is no cluster {name}; `swarm cluster ls` lists them, and `swarm init` creates one")
 
 
-def remember(cluster: Cluster, managers: Iterable[str]) -> None:
+def store_managers(cluster: Cluster, managers: Iterable[str]) -> None:
     """Store the addresses of a cluster's managers."""
-    write(cluster.inventory.with_name("managers"), "".join(f"{manager}\n" for manager in managers))
+    write_file(cluster.inventory.with_name("managers"), "".join(f"{manager}\n" for manager in managers))
 
 
-def use(name: str) -> None:
+def set_current_cluster(name: str) -> None:
     """Select the current cluster. "" clears the selection."""
-    write(home() / "current", f"{name}\n")
+    write_file(find_config_folder() / "current", f"{name}\n")
 
 
-def write(path: Path, text: str) -> None:
+def write_file(path: Path, text: str) -> None:
     """Replace a file atomically. Its mode and symbolic links to it are preserved."""
     try:
         path = path.resolve()

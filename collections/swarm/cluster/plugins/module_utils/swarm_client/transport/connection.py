@@ -26,9 +26,9 @@ def make_tcp_connection(endpoint: Endpoint) -> http.client.HTTPConnection:
     if not endpoint.certificates:
         return http.client.HTTPConnection(parts.hostname, parts.port or 2375, timeout=TIMEOUT)
     try:
-        context = ssl.create_default_context(cafile=endpoint.file("ca.pem"))
-        if certificate := endpoint.file("cert.pem"):
-            context.load_cert_chain(certificate, endpoint.file("key.pem"))
+        context = ssl.create_default_context(cafile=endpoint.find_tls_file("ca.pem"))
+        if certificate := endpoint.find_tls_file("cert.pem"):
+            context.load_cert_chain(certificate, endpoint.find_tls_file("key.pem"))
     except OSError as error:
         raise ClientError(f"cannot use the certificates in {endpoint.certificates}: {error}") from None
     if not endpoint.verify:

@@ -22,14 +22,16 @@ class Endpoint:
     certificates: str = ""
     verify: bool = True
 
-    def file(self, name: str) -> str | None:
+    def find_tls_file(self, name: str) -> str | None:
         """Return the path of a TLS file, if it exists."""
         path = os.path.join(self.certificates, name)
         return path if os.path.exists(path) else None
 
-    def options(self) -> list[str]:
+    def list_docker_options(self) -> list[str]:
         """Return the options that point the docker CLI here."""
-        tls = [f"{option}={self.file(name)}" for option, name in _TLS_FILES.items() if self.file(name)]
+        tls = [
+            f"{option}={self.find_tls_file(name)}" for option, name in _TLS_FILES.items() if self.find_tls_file(name)
+        ]
         return [f"--host={self.url}", *(["--tlsverify" if self.verify else "--tls", *tls] if self.certificates else [])]
 
 

@@ -21,7 +21,7 @@ KEY, KNOWN_HOSTS = "SWARM_SSH_KEY", "SWARM_KNOWN_HOSTS"
 _OPENSSH = b"openssh-key-v1\0"  # the cipher's name follows; see PROTOCOL.key of OpenSSH
 
 
-def ssh_options_in(folder: str, stack: contextlib.ExitStack) -> list[str]:
+def prepare_ssh_options(folder: str, stack: contextlib.ExitStack) -> list[str]:
     """Return the options for ssh, which work until `stack` closes. `folder` must be private. Raises ClientError."""
     options = []
     if KEY in os.environ:

@@ -21,7 +21,7 @@ from ..api.client import UnixConnection
 from ..api.errors import ApiError, ClientError, Kind, NoAnswer
 from .connection import TIMEOUT, Connection, FailoverConnection, make_tcp_connection
 from .endpoint import Endpoint
-from .identity import KEY, ssh_options_in
+from .identity import KEY, prepare_ssh_options
 from .silence import Silence
 from .target import USER, Target, find_socket, uses_key
 from .tunnel import KeyTunnel, Relay, Tunnel, make_private_folder
@@ -72,9 +72,13 @@ class Manager:
         """Return whether the login is that of an access key."""
         return uses_key(self.endpoint)
 
-    def docker_options(self) -> list[str]:
+    def list_docker_options(self) -> list[str]:
         """Return the options that point the docker CLI here."""
-        return self.endpoint.options() if self.endpoint.url.startswith("tcp://") else [f"--host=unix://{self.socket}"]
+        return (
+            self.endpoint.list_docker_options()
+            if self.endpoint.url.startswith("tcp://")
+            else [f"--host=unix://{self.socket}"]
+        )
 
     def reach(self, *ssh_options: str, any_host: bool = False) -> None:
         """Connect to the first manager that works.
@@ -88,7 +92,7 @@ class Manager:
             for endpoint in self._order:
                 try:
                     is_last_hope = endpoint == self._order[-1] and not electing
-                    if not is_last_hope and (reason := silence.of(endpoint)):
+                    if not is_last_hope and (reason := silence.find_reason(endpoint)):
                         raise ClientError(reason)
                     self._open_endpoint(endpoint, ssh_options)
                     if any_host:
@@ -106,7 +110,7 @@ class Manager:
                     self.skipped.append(f"cannot reach {endpoint.url}: {error.reason}")
                 else:
                     if not failure:
-                        return self.target.prefer(endpoint)
+                        return self.target.prefer_endpoint(endpoint)
                     without_engine.append(endpoint)
                     self.skipped.append(f"cannot use {endpoint.url}: {failure}")
             if not any(self._try_fallback(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
@@ -140,7 +144,7 @@ class Manager:
             if endpoint != self.endpoint:
                 self._open_endpoint(endpoint, ssh_options)
             if any_host:
-                self.target.prefer(endpoint)
+                self.target.prefer_endpoint(endpoint)
             else:
                 self.client.get("/swarm")  # it waits out an election
         except ClientError:
@@ -164,10 +168,12 @@ class Manager:
                 tunnel: Tunnel = KeyTunnel(endpoint.url, options if has_terminal else [*options, "-oBatchMode=yes"])
             else:
                 tunnel = Tunnel(endpoint.url, find_socket(endpoint), options)
-            self._tunnel = self._way.enter_context(tunnel.opened(PATIENCE))
+            self._tunnel = self._way.enter_context(tunnel.open(PATIENCE))
             os.symlink(tunnel.path, self.socket)
         else:  # Python's TLS cannot end one direction of a stream
-            self._way.callback(Relay(self.socket, ["docker", *endpoint.options(), "system", "dial-stdio"]).close)
+            self._way.callback(
+                Relay(self.socket, ["docker", *endpoint.list_docker_options(), "system", "dial-stdio"]).close
+            )
 
     def _connect(self) -> http.client.HTTPConnection:
         if not self.endpoint.url.startswith(("unix://", "ssh://")):
@@ -291,14 +297,14 @@ def _is_silent(pulse: Connection) -> bool:
 
 
 @contextlib.contextmanager
-def connect(
+def connect_manager(
     target: Target, any_host: bool = False, on_failover: Callable[[str], object] | None = None
 ) -> Iterator[Manager]:
     """Reach a manager. `on_failover` turns failover on, and gets a line about each one. Raises ClientError, with the
     reason for each manager."""
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(make_private_folder())
-        identity = ssh_options_in(folder, stack) if target.endpoints[0].url.startswith("ssh://") else []
+        identity = prepare_ssh_options(folder, stack) if target.endpoints[0].url.startswith("ssh://") else []
         manager = stack.enter_context(contextlib.closing(Manager(target, folder, identity, on_failover)))
         manager.reach(any_host=any_host)
         threading.Thread(target=manager.keep_login, daemon=True).start()

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from ..api.errors import ClientError
 from .endpoint import Endpoint
-from .tunnel import login_of
+from .tunnel import parse_ssh_login
 
 PATIENCE = 3.0  # seconds for a connection
 
@@ -30,7 +30,7 @@ class Silence:
         for thread in self._threads.values():
             thread.start()
 
-    def of(self, endpoint: Endpoint) -> str:
+    def find_reason(self, endpoint: Endpoint) -> str:
         """Return why the endpoint does not answer; "" if it does, or if only ssh can find out."""
         if thread := self._threads.get(endpoint):
             self._begin.set()
@@ -43,7 +43,7 @@ class Silence:
 
     def _probe_endpoint(self, endpoint: Endpoint) -> None:
         self._begin.wait()
-        address = None if self._is_closed else address_of(endpoint)
+        address = None if self._is_closed else resolve_ssh_address(endpoint)
         if address is None:
             return
         try:
@@ -55,10 +55,10 @@ class Silence:
                 self._reasons[endpoint] = os.strerror(errno.EHOSTUNREACH)
 
 
-def address_of(endpoint: Endpoint) -> tuple[str, int] | None:
+def resolve_ssh_address(endpoint: Endpoint) -> tuple[str, int] | None:
     """Return the host and port that ssh would connect to; None if it uses a proxy."""
     try:
-        command = ["ssh", "-G", *login_of(endpoint.url)]
+        command = ["ssh", "-G", *parse_ssh_login(endpoint.url)]
         told = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout
         settings = dict(line.partition(" ")[::2] for line in told.splitlines())
         is_direct = all(settings.get(name, "none") == "none" for name in ("proxycommand", "proxyjump"))

@@ -28,7 +28,7 @@ class Stream:
     sock: socket.socket
     response: http.client.HTTPResponse
 
-    def frames(self, tty: bool) -> Iterator[tuple[int, bytes]]:
+    def read_frames(self, tty: bool) -> Iterator[tuple[int, bytes]]:
         """Yield the data with its stream's number. A terminal has only one stream. Raises ClientError if cut off."""
         reader = self.response.fp if self.response.status == 101 else self.response
         try:

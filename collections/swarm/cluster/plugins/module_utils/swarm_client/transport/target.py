@@ -17,7 +17,7 @@ from ..api.client import SOCKET, Client
 from ..api.errors import ClientError
 from . import clusters
 from .endpoint import ENGINE_SOCKETS, Endpoint, find_endpoint
-from .tunnel import login_of
+from .tunnel import parse_ssh_login
 
 USER = "swarm-access"  # of access keys; importing the agent's model would slow down every command
 
@@ -30,12 +30,12 @@ class Target:
     cluster: clusters.Cluster | None = None
     ssh_options: Mapping[str, Sequence[str]] = field(default_factory=dict)  # by URL
 
-    def prefer(self, endpoint: Endpoint) -> None:
+    def prefer_endpoint(self, endpoint: Endpoint) -> None:
         """Let the next command begin with this manager, so that it does not wait for a dead one again."""
         if self.cluster and endpoint != self.endpoints[0]:
             with contextlib.suppress(ClientError):  # the folder may be read-only
-                known = clusters.load(self.cluster.name).managers
-                clusters.remember(self.cluster, sorted(known, key=lambda url: url != endpoint.url))
+                known = clusters.load_cluster(self.cluster.name).managers
+                clusters.store_managers(self.cluster, sorted(known, key=lambda url: url != endpoint.url))
 
 
 def find_target(host: str | None, context: str | None, name: str | None) -> Target:
@@ -59,9 +59,9 @@ def find_target(host: str | None, context: str | None, name: str | None) -> Targ
         raise ClientError(f"{empty[0]} is empty; set it, unset it, or choose with --cluster or --host")
     if not name:
         endpoint = find_endpoint(host, context)
-        if host or context or variable or not clusters.current() or not _is_local_engine(endpoint):
+        if host or context or variable or not clusters.read_current_name() or not _is_local_engine(endpoint):
             return Target((endpoint,))
-    cluster = clusters.find(name)
+    cluster = clusters.find_cluster(name)
     if cluster is None:
         raise ClientError("this machine no longer remembers a current cluster", remedy="choose one with --cluster")
     return Target(tuple(map(Endpoint, cluster.managers)), cluster)
@@ -71,7 +71,7 @@ def _parse_manager_list(text: str) -> Target:
     """Parse manager URLs that are separated by commas or spaces."""
     urls = dict.fromkeys(text.replace(",", " ").split())
     for url in urls:
-        login_of(url)  # a mistake must not stay hidden until the first manager fails
+        parse_ssh_login(url)  # a mistake must not stay hidden until the first manager fails
     endpoints = tuple(map(Endpoint, urls))
     if len(set(map(uses_key, endpoints))) > 1:
         raise ClientError(

@@ -43,7 +43,7 @@ def make_private_folder() -> tempfile.TemporaryDirectory[str]:
     return tempfile.TemporaryDirectory(prefix="swarm", dir=usual if fits else "/tmp", ignore_cleanup_errors=True)
 
 
-def login_of(url: str) -> list[str]:
+def parse_ssh_login(url: str) -> list[str]:
     """Return ssh's arguments for the URL's user, port and host. Raises ClientError."""
     with contextlib.suppress(ValueError):
         parts = urlsplit(url)
@@ -112,7 +112,7 @@ class Tunnel:
     """An ssh tunnel from `path` to the socket `remote`. With `sudo`, it tries sudo if permission is denied."""
 
     def __init__(self, url: str, remote: str, options: Sequence[str] = (), sudo: bool = True) -> None:
-        self._login, self._remote, self._sudo = login_of(url), remote, sudo
+        self._login, self._remote, self._sudo = parse_ssh_login(url), remote, sudo
         if not shutil.which("ssh"):
             raise ClientError("an ssh:// address needs the program ssh; install it")
         self._ssh = ["ssh", *options, *_COMMON]
@@ -125,7 +125,7 @@ class Tunnel:
         return self._master is not None and self._master.poll() is not None
 
     @contextlib.contextmanager
-    def opened(self, timeout: float) -> Iterator[Tunnel]:
+    def open(self, timeout: float) -> Iterator[Tunnel]:
         """Log in, and check that the socket answers within `timeout` seconds. Raises ClientError with ssh's message."""
         with contextlib.ExitStack() as stack:
             folder, errors = (
@@ -199,7 +199,7 @@ class KeyTunnel(Tunnel):
         super().__init__(url, "", [*options, "-oPreferredAuthentications=publickey"])
 
     @contextlib.contextmanager
-    def opened(self, timeout: float) -> Iterator[Tunnel]:
+    def open(self, timeout: float) -> Iterator[Tunnel]:
         """Log in, and check that the agent answers within `timeout` seconds. Raises ClientError."""
         with contextlib.ExitStack() as stack:
             folder, errors = (

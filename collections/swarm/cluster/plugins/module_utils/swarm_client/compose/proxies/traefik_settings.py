@@ -141,7 +141,7 @@ def _parse_file(data: bytes, path: str) -> object:
         raise ValueError("a repeated key")
 
     [document] = yaml_text.parse_yaml(data, path, reject_repeated_key)
-    return document.plain()
+    return document.to_plain()
 
 
 def _flatten_settings(value: object, key: str = "") -> Iterator[tuple[str, str]]:

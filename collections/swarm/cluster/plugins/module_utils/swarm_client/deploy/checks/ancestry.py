@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ...api.answers import Json
 from ...resources import repositories
-from ...resources.repositories import commit_of, is_partial
+from ...resources.repositories import is_partial, read_commit
 from ..changes import Plan
 from ..desired import Desired, Options
 from ..state import State
@@ -32,33 +32,34 @@ def is_new_commit(origin: Json, state: State) -> bool:
     The commit may revert another commit whose deployment has not started yet."""
     running = find_running_entry(state)
     completes = is_partial(running) and not is_partial(origin)
-    return completes or commit_of(origin) not in ("", commit_of(running))
+    return completes or read_commit(origin) not in ("", read_commit(running))
 
 
-def refusals(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
+def find_refusals(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
     """Return a refusal for each running commit that the new commit lacks.
 
     Adds a warning instead if the user allows the commit, or if it may be on another line of development."""
     origin, running = options.origin, find_running_entry(state)
-    ours = commit_of(origin)
+    ours = read_commit(origin)
     if desired.stack_file or not ours or not repositories.is_same(origin, state.history):
         return []
     commit = _Commit(origin, state.history)
     unfinished = [entry for entry in state.history if entry["Number"] > running.get("Number", 0)]
     plan.warnings += [
-        f"deployment {entry['Number']} of the later commit {commit_of(entry)} did not succeed. Its migrations may have "
+        f"deployment {entry['Number']} of the later commit {read_commit(entry)} did not succeed. "
+        f"Its migrations may have "
         f"run, and services that run that commit go back to commit {ours}."
         for entry in unfinished[-1:]
-        if commit.precedes(commit_of(entry))
+        if commit.precedes(read_commit(entry))
     ]
     entries = [find_running_entry(state, short) for short, change in plan.services.items() if change.current]
-    by_commit = {commit_of(entry): entry for entry in (*entries, running)}
+    by_commit = {read_commit(entry): entry for entry in (*entries, running)}
     return [text for entry in by_commit.values() for text in _compare_commit(commit, entry, state, options, plan)]
 
 
 def _compare_commit(commit: _Commit, running: Json, state: State, options: Options, plan: Plan) -> list[str]:
     origin = options.origin
-    ours, theirs = commit_of(origin), commit_of(running)
+    ours, theirs = read_commit(origin), read_commit(running)
     if theirs in ("", ours) or commit.follows(theirs):
         return []
     runs = f"commit {theirs}, which stack {state.stack} runs"
@@ -93,7 +94,7 @@ def _explain_divergence(finding: str, running: Json) -> str:
 
 
 def _explain_age(finding: str, origin: Json, state: State) -> str:
-    same = (origin["Commit"], commit_of(origin)) if is_partial(origin) else (origin["Commit"],)
+    same = (origin["Commit"], read_commit(origin)) if is_partial(origin) else (origin["Commit"],)
     kept = [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]
     back = f"deploy with {ALLOW_OLDER}; `swarm rollback` cannot restore this commit, which the history does not keep"
     if kept:
@@ -105,11 +106,11 @@ class _Commit:
     """How the origin's commit relates to deployed ones, as far as its clone and the history know."""
 
     def __init__(self, origin: Json, entries: list[Json]) -> None:
-        self._origin, self._ours = origin, commit_of(origin)
-        self._lineages = {commit_of(entry): entry["Lineage"] for entry in entries if entry.get("Lineage")}
+        self._origin, self._ours = origin, read_commit(origin)
+        self._lineages = {read_commit(entry): entry["Lineage"] for entry in entries if entry.get("Lineage")}
         self._ancestors = {self._ours: set(origin["Ancestors"])}
         for entry in (it for it in entries if it.get("Lineage")):
-            self._ancestors.setdefault(commit_of(entry), set()).update(entry["Lineage"]["Ancestors"])
+            self._ancestors.setdefault(read_commit(entry), set()).update(entry["Lineage"]["Ancestors"])
 
     def _collect_ancestors(self, commit: str) -> set[str]:
         """Return the commit and all its known ancestors."""

@@ -30,7 +30,7 @@ def find_refusals(state: State, plan: Plan, variables: Variables, listed: list[J
     rotated = {
         name: variables[name].value for name in sorted(_find_rotated_variables(listed, restored) & variables.keys())
     }
-    openings = [*guards.losses(plan), *public_ports.reopened_databases(plan)]
+    openings = [*guards.warn_of_lost_guards(plan), *public_ports.warn_of_reopened_databases(plan)]
     found = [
         f"{text.rstrip('.')}. To keep the access restriction, revert the commit's other changes and deploy."
         for text in openings
@@ -66,7 +66,7 @@ def _find_values(present: Parts, former: Parts, variables: Variables, restored: 
 def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]:
     """Yield the secrets and env files that go back although no commit has changed them."""
     sources = (running.get("Inputs") or {}).get("Sources", {})
-    outside = (inputs.CHECKOUT, inputs.ENVIRONMENT, inputs.OPTION) if repositories.commit_of(running) else ()
+    outside = (inputs.CHECKOUT, inputs.ENVIRONMENT, inputs.OPTION) if repositories.read_commit(running) else ()
     for part, text in present.items():
         is_secret = part.startswith("secret ") and sources.get(part) in (inputs.STORED, *outside)
         is_env_file = sources.get(inputs.name_env_part(part)) in outside

@@ -64,7 +64,7 @@ def read_sources(entry: Json) -> dict[str, str]:
 
 def is_same_commit(origin: Json, entry: Json) -> bool:
     """Return whether both are one commit without changes."""
-    commit = repositories.commit_of(origin)
+    commit = repositories.read_commit(origin)
     return bool(commit) and all(it.get("Commit", "").split(" ")[0] == commit for it in (origin, entry))
 
 
@@ -75,7 +75,7 @@ class Comparison:
         self._desired, self._origin, self._state, self._plan = desired, origin, state, plan
         self._ours, self._uses = read_sources(origin), desired.variables.get("uses", [])
         self._versions = {short: read_both_versions(change, state, plan) for short, change in plan.services.items()}
-        others = read_other_services(state, set(map(desired.full, desired.services)))
+        others = read_other_services(state, set(map(desired.to_full_name, desired.services)))
         self._leaving = [pair for parts in others for pair in parts.items() if pair[1]]
         for deployed, planned in self._versions.values():
             self._leaving += [(part, text) for part, text in deployed.items() if text and text != planned.get(part)]

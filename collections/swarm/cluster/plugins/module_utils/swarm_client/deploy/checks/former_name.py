@@ -11,10 +11,10 @@ from typing import Any
 from ...resources.service_values import image_name
 from ..changes import Plan
 from ..desired import Desired
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 
-def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
+def find_refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     """Return one refusal, which names each line whose deployed value would change."""
     if not desired.former_values:
         return []
@@ -39,7 +39,7 @@ def _find_lost_values(desired: Desired, state: State, plan: Plan) -> set[str]:
         deployed = change.current or state.departed.get(change.name) or {}
         lost |= set(_list_texts(deployed.get("Spec"))) - set(_list_texts(change.spec))
     new = [change.spec for change in plan.services.values() if not change.current and change.name not in state.departed]
-    mounted = {mount.get("Source") for spec in new for mount in mounts_in(spec)} - {None}
+    mounted = {mount.get("Source") for spec in new for mount in list_mounts(spec)} - {None}
     own = {volume["Name"] for volume in state.volumes if volume.get("Stack") == desired.name}
     return lost | (own - mounted if mounted - own else set())
 

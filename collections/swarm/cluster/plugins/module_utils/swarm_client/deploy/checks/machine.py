@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from ...api.answers import Json
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
-from ...rules.words import listed
+from ...rules.words import join_names
 from ..changes import Plan, Remove
 from ..desired import ALLOW_EMPTY, ALLOW_LOCAL, Desired, Options
 from ..state import State
@@ -40,7 +40,8 @@ def find_refusals(desired: Desired, state: State, options: Options, plan: Plan, 
     reasons += [*_compare_profiles(desired, origin, state, plan), *_find_uncommitted_changes(origin, state, plan)]
     if origin.get("Converted") and plan.services:
         plan.warnings.append(
-            f"this checkout has CRLF line ends in {listed(origin['Converted'])}, but git has LF. A script with CRLF "
+            f"this checkout has CRLF line ends in {join_names(origin['Converted'])}, but git has LF. "
+            f"A script with CRLF "
             f"does not start. Commit `* text=auto eol=lf` in .gitattributes, and clone again."
         )
     for fact, remedy, flag in dict.fromkeys(reasons):
@@ -90,12 +91,12 @@ def _describe_entry(entry: Json) -> str:
 
 def _compare_files(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
     """Yield the fact, the remedy and the flag for each compose file that only one of two deployments reads."""
-    removed = [state.short(it.name) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"]
+    removed = [state.to_short_name(it.name) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"]
     for entry in (find_entry(state, short) for short in (*plan.services, *removed)):
         if entry.get("Inputs"):
             yield from _compare_files_with(entry, origin)
         elif is_same_commit(origin, entry):  # an older release has recorded no files
-            for loss in guards.losses(plan):
+            for loss in guards.warn_of_lost_guards(plan):
                 fact = f"{loss}, although {_describe_entry(entry)} had the same commit"
                 yield fact, "Use the compose files and variables of that deployment.", ALLOW_EMPTY
 
@@ -120,7 +121,7 @@ def _compare_files_with(entry: Json, origin: Json) -> Iterator[tuple[str, str, s
 
 def _list_inactive_services(desired: Desired, state: State) -> list[str]:
     """Return the deployed services that are in no active profile."""
-    return [] if desired.named else [short for short in desired.inactive if state.service(short)]
+    return [] if desired.named else [short for short in desired.inactive if state.find_service(short)]
 
 
 def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:

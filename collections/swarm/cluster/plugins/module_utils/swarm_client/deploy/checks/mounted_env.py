@@ -40,4 +40,6 @@ def find_refusals(desired: Desired, state: State, options: Options, plan: Plan) 
             lost = sorted(read_entries(own).keys() - read_entries(text).keys())
             if names := ", ".join(name for name in lost if not name.startswith("COMPOSE_")):
                 fact = f"the {part} would lose {names}, which the cluster does not store"
-                yield desired.at(short, "Mounts", f"{fact}. Run `swarm env import FILE`, or deploy with {ALLOW_EMPTY}.")
+                yield desired.prefix_place(
+                    short, "Mounts", f"{fact}. Run `swarm env import FILE`, or deploy with {ALLOW_EMPTY}."
+                )

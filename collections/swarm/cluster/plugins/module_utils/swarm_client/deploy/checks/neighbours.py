@@ -12,18 +12,20 @@ from itertools import product
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
-from ...resources.stack_successors import is_of_the_system
+from ...resources.stack_successors import is_system_path
 from ..changes import Plan
-from ..data.storage import named_host
+from ..data.storage import find_named_host
 from ..desired import RUN_OF, Desired, Options
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 
-def review(desired: Desired, state: State, options: Options, plan: Plan) -> None:
+def review_neighbours(desired: Desired, state: State, options: Options, plan: Plan) -> None:
     """Add the refusals and warnings to a finished plan."""
     others = _list_other_services(state)
     changes = plan.services
-    specs = {short: changes[short].spec if short in changes else state.spec(short) or {} for short in desired.services}
+    specs = {
+        short: changes[short].spec if short in changes else state.find_spec(short) or {} for short in desired.services
+    }
     for name, entry in {entry["name"]: entry for entry in desired.networks.values()}.items():
         if name in state.networks:
             _review_network(entry, specs, others, desired, state, options, plan)
@@ -35,7 +37,7 @@ def review_restored_names(state: State, plan: Plan) -> None:
     """Refuse a rollback that gives two stacks the same alias on a network. Only warn if neither owns the network."""
     others = _list_other_services(state)
     for (name, network), (short, change) in product(state.networks.items(), plan.services.items()):
-        new = _read_aliases(change.spec, network) - _read_aliases(state.spec(short), network)
+        new = _read_aliases(change.spec, network) - _read_aliases(state.find_spec(short), network)
         for other in others if new else ():
             if shared := new & _read_aliases(other, network):
                 text = f"service {short}: {_describe_clash(name, min(shared), other['Name'])}"
@@ -60,14 +62,14 @@ def _describe_clash(network: str, name: str, services: str) -> str:
     )
 
 
-def unseen(desired: Desired, state: State, plan: Plan) -> list[str]:
+def describe_unchecked_paths(desired: Desired, state: State, plan: Plan) -> list[str]:
     """Return a warning for each new writable path. An access key cannot check it against other stacks' services."""
     found = []
     for short, change in plan.services.items():
-        before = state.spec(short)
+        before = state.find_spec(short)
         for _server, path, _target in sorted(_list_writable_paths(change.spec) - _list_writable_paths(before)):
             text = f"an access key cannot check whether another stack writes to {path}"
-            found.append(desired.at(short, "Mounts", text))
+            found.append(desired.prefix_place(short, "Mounts", text))
     return found
 
 
@@ -84,7 +86,7 @@ def _review_network(
     owner = labels_of(network).get(NAMESPACE, desired.name)
     is_borrowed = owner != desired.name and not entry["external"] and not desired.stack_file
     is_guarded = state.is_own(network) and not options.take_over and not desired.stack_file
-    if is_borrowed and not any(_read_aliases(state.spec(short), network) for short in specs):
+    if is_borrowed and not any(_read_aliases(state.find_spec(short), network) for short in specs):
         plan.notes.append(f"Network {name} belongs to stack {owner}. This stack joins it.")
     for short, spec in specs.items():
         aliases = _read_aliases(spec, network)
@@ -92,7 +94,7 @@ def _review_network(
         if not rivals:
             continue
         shared, services = set().union(*rivals.values()), ", ".join(sorted(rivals))
-        if (is_borrowed or is_guarded) and (new := shared - _read_aliases(state.spec(short), network)):
+        if (is_borrowed or is_guarded) and (new := shared - _read_aliases(state.find_spec(short), network)):
             remedy = (
                 "Give the network another name. To join it anyway, declare it with external: true."
                 if is_borrowed
@@ -100,13 +102,13 @@ def _review_network(
                 "deploy once with --take-over (take_over in Ansible)."
             )
             text = f"{_describe_clash(name, min(new), services)} {remedy}"
-            plan.refusals.append(desired.at(short, "Networks", text))
+            plan.refusals.append(desired.prefix_place(short, "Networks", text))
         else:
             text = (
                 f"on network {name}, the name {min(shared)} also resolves to service {services}. Clients there reach "
-                f"either service, unless they use the name {desired.full(short)}."
+                f"either service, unless they use the name {desired.to_full_name(short)}."
             )
-            plan.warnings.append(desired.at(short, "Networks", text))
+            plan.warnings.append(desired.prefix_place(short, "Networks", text))
 
 
 def _read_aliases(spec: Json | None, network: Json) -> set[str]:
@@ -121,7 +123,7 @@ def _review_paths(
 
     Different programs often share a folder on purpose, so they get one warning. A service of the same name is most
     likely the same program."""
-    written, before = _list_writable_paths(spec), _list_writable_paths(state.spec(short))
+    written, before = _list_writable_paths(spec), _list_writable_paths(state.find_spec(short))
     for other in others if written else ():
         is_twin = other["Name"] == f"{labels_of(other)[NAMESPACE]}_{short}"
         is_apart = len({_read_fixed_host(spec), _read_fixed_host(other)} - {""}) > 1
@@ -134,24 +136,26 @@ def _review_paths(
                     f"the service would write to {path}, as service {other['Name']} does. Give it another path. If "
                     "both should write there, deploy once with --take-over (take_over in Ansible)."
                 )
-                plan.refusals.append(desired.at(short, "Mounts", text))
+                plan.refusals.append(desired.prefix_place(short, "Mounts", text))
             else:
                 plan.warnings.append(
-                    desired.at(short, "Mounts", f"the service writes to {path}, as service {other['Name']} does")
+                    desired.prefix_place(
+                        short, "Mounts", f"the service writes to {path}, as service {other['Name']} does"
+                    )
                 )
 
 
 def _read_fixed_host(spec: Json) -> str:
-    return named_host(read(spec, "TaskTemplate.Placement.Constraints"))
+    return find_named_host(read(spec, "TaskTemplate.Placement.Constraints"))
 
 
 def _list_writable_paths(spec: Json | None) -> set[tuple[str, str, str]]:
     """Return the server, path and target of each writable mount of a path. The server is "" for the task's host."""
     found = set()
-    for mount in (it for it in mounts_in(spec) if not it.get("ReadOnly")):
+    for mount in (it for it in list_mounts(spec) if not it.get("ReadOnly")):
         options = read(mount, "VolumeOptions.DriverConfig.Options") or {}
         path = mount.get("Source", "") if mount.get("Type") == "bind" else options.get("device", "")
-        if "/" not in path or is_of_the_system(path) or "{{" in path:
+        if "/" not in path or is_system_path(path) or "{{" in path:
             continue
         addresses = [word for word in options.get("o", "").split(",") if word.startswith("addr=")]
         server = "".join(addresses) or ("" if path.startswith("/") and not path.startswith("//") else path)

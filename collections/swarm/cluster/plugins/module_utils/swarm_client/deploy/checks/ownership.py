@@ -10,7 +10,7 @@ from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
 from ..changes import Plan
 from ..desired import Desired, Options
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 _UNIQUE = re.compile(r"\.Service\.|\.Task\.(ID|Name)")  # templates that give each stack other names
@@ -23,9 +23,9 @@ def is_declared(mount: Json) -> bool:
 
 def review_ownership(desired: Desired, state: State, options: Options, plan: Plan) -> None:
     """Add the refusals for a stack of another project, and for other stacks' services and volumes."""
-    if mismatch := repositories.mismatch(desired.name, options.origin, state.history):
+    if mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history):
         if options.take_over:
-            is_forgotten = not repositories.is_known(repositories.to_remember(options.origin, state.history))
+            is_forgotten = not repositories.is_known(repositories.choose_next_source(options.origin, state.history))
             then = " From now on, the stack accepts files from anywhere." if is_forgotten else ""
             plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.{then}")
         elif options.origin.get("GitError"):
@@ -37,7 +37,7 @@ def review_ownership(desired: Desired, state: State, options: Options, plan: Pla
             )
     elif error := options.origin.get("GitError"):
         plan.warnings.append(f"the history will lack the repository and the commit, because {error}")
-    elif commit := repositories.unknown_commit(options.origin, state.history):
+    elif commit := repositories.find_unknown_commit(options.origin, state.history):
         plan.warnings.append(
             f"stack {desired.name} was deployed from commit {commit}, which these files do not descend from. If it is "
             f"another project's stack, give this project another name."
@@ -48,9 +48,9 @@ def review_ownership(desired: Desired, state: State, options: Options, plan: Pla
 def review_objects(desired: Desired, state: State, plan: Plan, options: Options) -> None:
     """Add the refusals for other stacks' services and volumes."""
     for short, given in desired.services.items():
-        if (stack := labels_of(state.service(short) or {}).get(NAMESPACE, desired.name)) != desired.name:
-            text = f"service {desired.full(short)} belongs to stack {stack}; rename the service or the project"
-            plan.refusals.append(desired.at(short, "", text))
+        if (stack := labels_of(state.find_service(short) or {}).get(NAMESPACE, desired.name)) != desired.name:
+            text = f"service {desired.to_full_name(short)} belongs to stack {stack}; rename the service or the project"
+            plan.refusals.append(desired.prefix_place(short, "", text))
         for name in dict.fromkeys(mount["source"] for mount in given["mounts"] if is_declared(mount)):
             if not _UNIQUE.search(name):
                 _review_volume(short, name, desired, state, options, plan)
@@ -75,21 +75,21 @@ def _review_volume(short: str, name: str, desired: Desired, state: State, option
     )
     is_shared = desired.services[short]["labels"].get(volumes.LABEL) == volumes.SHARED
     if users and (is_shared or is_mounted):  # a stack that has it already stays updatable
-        plan.warnings.append(desired.at(short, "Mounts", f"{fact}, and both stacks use its data. {advice}"))
+        plan.warnings.append(desired.prefix_place(short, "Mounts", f"{fact}, and both stacks use its data. {advice}"))
     elif users:
-        plan.refusals.append(desired.at(short, "Mounts", f"{fact}. {advice}"))
+        plan.refusals.append(desired.prefix_place(short, "Mounts", f"{fact}. {advice}"))
     elif options.uses_key and not is_shared and creator != desired.name:
         text = f"{fact}, and an access key cannot see whether that stack still uses it. {advice}"
-        plan.refusals.append(desired.at(short, "Mounts", text))
+        plan.refusals.append(desired.prefix_place(short, "Mounts", text))
     elif is_shared or options.take_over:
-        plan.warnings.append(desired.at(short, "Mounts", f"{fact}. This stack gets its data."))
+        plan.warnings.append(desired.prefix_place(short, "Mounts", f"{fact}. This stack gets its data."))
     else:
         renamed = "If this stack replaces the other stack, deploy once with --take-over (take_over in Ansible)."
-        plan.refusals.append(desired.at(short, "Mounts", f"{fact}. {advice} {renamed}"))
+        plan.refusals.append(desired.prefix_place(short, "Mounts", f"{fact}. {advice} {renamed}"))
 
 
 def _find_mounts(service: Json, name: str) -> list[Json]:
-    return [it for it in mounts_in(service["Spec"]) if _SLOT.sub("1", it.get("Source", "")) == _SLOT.sub("1", name)]
+    return [it for it in list_mounts(service["Spec"]) if _SLOT.sub("1", it.get("Source", "")) == _SLOT.sub("1", name)]
 
 
 def _find_defining_stacks(service: Json, name: str) -> set[str]:

@@ -11,7 +11,7 @@ from ...resources import blobs
 from ...resources.patch import labels_of, read
 from ..changes import CreateBlob, DeclareService, Plan
 from ..desired import BRACES
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 Parts = dict[str, str]
 _CONTAINER = "TaskTemplate.ContainerSpec"
@@ -83,7 +83,7 @@ def _spell_rest(spec: Json) -> str:
         return {key: drop_parts(it, f"{prefix}{key}.") if isinstance(it, dict) else it for key, it in kept.items()}
 
     options = ("ReadOnly", "TmpfsOptions", "VolumeOptions.DriverConfig", "VolumeOptions.Subpath")
-    mounts = [[read(mount, option) for option in options] for mount in mounts_in(spec)]
+    mounts = [[read(mount, option) for option in options] for mount in list_mounts(spec)]
     secrets = [blobs.strip_version(it["SecretName"]) for it in read(spec, f"{_CONTAINER}.Secrets") or []]
     return _spell_value([drop_parts(spec, ""), mounts, secrets])
 
@@ -100,7 +100,7 @@ def read_settings(spec: Json) -> Parts:
     for entry in read(spec, f"{_CONTAINER}.Env") or []:
         name, _sign, value = entry.replace(BRACES, "{{").partition("=")
         parts[f"variable {name}"] = value
-    for mount in mounts_in(spec):
+    for mount in list_mounts(spec):
         folder = (read(mount, "VolumeOptions.Labels") or {}).get("swarm.volumes.path")
         parts[f"mount at {mount['Target']}"] = folder or mount.get("Source", "")
     return parts

@@ -15,7 +15,7 @@ from ...resources.patch import labels_of, read
 from ...resources.stack_variables import Variables
 from ..changes import CreateBlob, DeclareService, Plan
 from ..desired import ALLOW_EMPTY, BRACES, STAND_IN_HEADER, VALUE_EDGE, Blank, Desired, Options
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 HIDDEN, HIDDEN_NEW = "(hidden)", "(hidden, new)"
 SHORTEST = 4
@@ -29,7 +29,7 @@ _NAMING = ("image", "mode", "publish", "mounts", "networks", "secrets", "configs
 """The options that name things of the cluster. Nobody can judge a plan without them."""
 
 
-def review(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
+def review_variables(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
     """Add the notes about variables, hide stored values, and return the refusals."""
     facts = desired.variables
     plan.notes += facts.get("notes", ())
@@ -49,7 +49,9 @@ def review(desired: Desired, state: State, options: Options, plan: Plan) -> list
     emptied = {short: _find_emptied_variables(short, desired, state, plan) for short in plan.services}
     losses = list(facts.get("emptied", ()))
     losses += [
-        desired.at(short, "Env", f"the deployment would empty {', '.join(it)}") for short, it in emptied.items() if it
+        desired.prefix_place(short, "Env", f"the deployment would empty {', '.join(it)}")
+        for short, it in emptied.items()
+        if it
     ]
     losses += [
         f"{_describe_blank(blank)}, but {subject} has a value in its place"
@@ -117,7 +119,7 @@ def _list_texts(spec: Json) -> dict[str, list[str]]:
     for key, field in _WORDS.items():
         words = read(spec, f"{_CONTAINER}.{field}") or []
         found[key] = [*words, " ".join(words)]
-    for mount in mounts_in(spec):
+    for mount in list_mounts(spec):
         source, mode = mount.get("Source", ""), "ro" if mount.get("ReadOnly") else "rw"
         short_form = f"{source}:{mount['Target']}"
         found[f"mount at {mount['Target']}"] = [source, short_form, f"{short_form}:{mode}"]
@@ -174,12 +176,12 @@ def _hide_entries(old: Any, new: Any, values: Mapping[str, str] | None) -> tuple
         old, new = old if isinstance(old, dict) else {}, new or {}
         pairs = {name: _hide_entries(old.get(name), new.get(name), values) for name in (*old, *new)}
         return {name: pairs[name][0] for name in old}, {name: pairs[name][1] for name in new}
-    if values is not None and all(masked(str(side), values) == str(side) for side in (old, new)):
+    if values is not None and all(mask_values(str(side), values) == str(side) for side in (old, new)):
         return old, new
     return old and HIDDEN, new and (HIDDEN_NEW if old and old != new else HIDDEN)
 
 
-def hidden_diff(before: Json, after: Json, desired: Desired) -> tuple[Json, Json]:
+def hide_diff_values(before: Json, after: Json, desired: Desired) -> tuple[Json, Json]:
     """Hide stored values in the difference of an object other than a service, such as a config with a variable."""
     if STAND_IN_HEADER in str(after):  # its values may be short, quoted or this machine's
         return _hide_entries(before, after, {**desired.variables["confidential"], "": STAND_IN_HEADER})
@@ -187,7 +189,7 @@ def hidden_diff(before: Json, after: Json, desired: Desired) -> tuple[Json, Json
     return _hide_entries(before, after, values) if values else (before, after)
 
 
-def masked(text: str, values: Mapping[str, str]) -> str:
+def mask_values(text: str, values: Mapping[str, str]) -> str:
     """Return a message with ${NAME} in place of each value, also where Python has quoted it."""
     names = {form: name for name, value in values.items() for form in (value, repr(value)[1:-1]) if form in text}
     pattern = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))

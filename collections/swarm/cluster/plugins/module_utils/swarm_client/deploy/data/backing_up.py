@@ -24,29 +24,30 @@ class BackupMaker:
     def __init__(self, client: Client, recorder: Recorder, timeout: float, made: list[Json]) -> None:
         self._client, self._recorder, self._timeout, self._made = client, recorder, timeout, made
 
-    def make(self, change: BackUp, tell: Callable[[str], None]) -> None:
-        """`tell` gets what happens now. Raises ClientError."""
+    def make_backups(self, change: BackUp, tell: Callable[[str], None]) -> None:
+        """Back up the change's volumes. `tell` gets the progress. Raises ClientError."""
         before, saved = ", ".join(change.before), set[str]()
         for name in change.volumes:
             if name in saved:  # the volumes of one task share a job
                 continue
             try:
-                started = self._start_once(name, change, tell)
+                started = self._start_backup_once(name, change, tell)
                 for member in started.volumes:  # from now on, no later backup expires it
                     self._recorder.note_backup(member, started.job, before)
                 for member in started.volumes:
-                    snapshot = self._wait(member, started.job, tell)
+                    snapshot = self._await_backup(member, started.job, tell)
                     self._recorder.note_backup(member, started.job, before)
                     self._made.append({"Volume": member, "Before": before, "Snapshot": snapshot})
             except ClientError as error:
                 raise ClientError(
                     f"the backup of volume {name} failed, so the deployment stops before {before}: {error.reason}\n"
-                    f"Mend that and deploy again. To go on without a backup, remove the label swarm.backup.before "
+                    f"Fix the cause and deploy again. To continue without a backup, "
+                    f"remove the label swarm.backup.before "
                     f"of {change.short}."
                 ) from None
             saved.update(started.volumes)
 
-    def _start_once(self, name: str, change: BackUp, tell: Callable[[str], None]) -> Started:
+    def _start_backup_once(self, name: str, change: BackUp, tell: Callable[[str], None]) -> Started:
         """Start the backup. If the manager is lost before it answers, a backup that has begun since then counts."""
         earlier = self._list_jobs(name)
 
@@ -55,19 +56,19 @@ class BackupMaker:
                 return Started(job, tuple(member for member in change.volumes if job in self._list_jobs(member)))
             return None
 
-        started: Started = write_once(lambda: self._start(name, change.repository, tell), find_started)
+        started: Started = write_once(lambda: self._start_backup(name, change.repository, tell), find_started)
         return started
 
     def _list_jobs(self, name: str) -> set[str]:
         """Return the ids of a volume's running and recent backup jobs."""
-        found = self._client.find(volumes.path_of(name, "backups")) or {}
+        found = self._client.find(volumes.make_volume_path(name, "backups")) or {}
         ended = {outcome["Job"] for outcome in found.get("Outcomes", ()) if outcome["Action"] == "backup"}
         running = found.get("Job") or {}
         return ended | {running["ID"]} if running.get("Action") == "backup" else ended
 
-    def _start(self, name: str, repository: str, tell: Callable[[str], None]) -> Started:
+    def _start_backup(self, name: str, repository: str, tell: Callable[[str], None]) -> Started:
         """Start the backup once the leader has seen the service's volume and its new `repository`, if it has one."""
-        path, wanted = volumes.path_of(name, "backups"), f"{repository.strip().rstrip('/')}/{name}"
+        path, wanted = volumes.make_volume_path(name, "backups"), f"{repository.strip().rstrip('/')}/{name}"
         obstacle = "the cluster has not applied its backup labels"
         for _waited in poll(self._timeout, POLL):
             if not repository or (self._client.find(path) or {}).get("Repository") == wanted:
@@ -75,9 +76,9 @@ class BackupMaker:
                     name, "backups", {}
                 )
             tell(f"waiting to back up {name}: {obstacle}")
-        raise ClientError(f"it has not begun after {self._timeout} s: {obstacle}")
+        raise ClientError(f"the backup has not started after {self._timeout} s: {obstacle}")
 
-    def _wait(self, name: str, job: str, tell: Callable[[str], None]) -> Json:
+    def _await_backup(self, name: str, job: str, tell: Callable[[str], None]) -> Json:
         tell(f"backing up {name}")
         outcome = Jobs(self._client, tell=lambda line: tell(f"backing up {line}")).await_outcome(name, job)
         if outcome.error or outcome.snapshot is None:

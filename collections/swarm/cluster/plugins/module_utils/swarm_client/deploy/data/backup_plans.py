@@ -1,7 +1,7 @@
 """Plans the backups that the label swarm.backup.before asks for, and finds those that undo a migration. No I/O.
 
 A backup comes just before the first named service changes, so that it lacks as few writes as possible. The labelled
-service is updated first if it can be: a deployment that mends its backup labels must not fail at the old ones.
+service is updated first if it can be: a deployment that fixes its backup labels must not fail at the old ones.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from ...rules import keep_rules
 from ...rules.backup_choice import TOGETHER_LEVEL
 from ..changes import BackUp, DeclareService, Plan
 from ..desired import Desired
-from ..state import SLOT, State, mounts_in
+from ..state import SLOT, State, list_mounts
 from .kept_folders import FOLDER
-from .project_folders import labels_on
+from .project_folders import read_mount_labels
 
 BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
 COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
@@ -33,22 +33,22 @@ Needs = dict[str, dict[str, str]]
 def plan_backups(
     desired: Desired, state: State, declared: dict[str, DeclareService], needs: Needs, plan: Plan
 ) -> tuple[list[BackUp], Needs]:
-    """The backups, and `needs` with the waits that they add."""
+    """Return the backups, and `needs` with the waits that they add."""
     backups = []
     for short in (*desired.services, *desired.inactive):
-        spec = declared[short].spec if short in declared else state.spec(short) or {}
-        named = named_before(labels_of(spec))
+        spec = declared[short].spec if short in declared else state.find_spec(short) or {}
+        named = list_backup_triggers(labels_of(spec))
         unknown = [name for name in named if name not in (*desired.services, *desired.inactive)]
         if unknown and short in desired.services:
             text = f"label {BEFORE}: the project has no service {unknown[0]!r}; it has {', '.join(desired.services)}"
-            plan.refusals.append(desired.at(short, "Labels", text))
+            plan.refusals.append(desired.prefix_place(short, "Labels", text))
         due = tuple(name for name in named if name in declared and _starts_tasks(declared[name]))
         if not due:
             continue
-        ordered = _after(short, due, needs) if short in declared else needs
-        names = _with_data(short, spec, state, plan, is_first=ordered is not None)
+        ordered = _add_waits(short, due, needs) if short in declared else needs
+        names = _list_volumes_with_data(short, spec, state, plan, is_first=ordered is not None)
         if not names:
-            plan.notes.append(f"No backup comes before {', '.join(due)}, because {short} has no data yet.")
+            plan.notes.append(f"No backup is made before {', '.join(due)}, because {short} has no data yet.")
         elif ordered is not None:
             needs = ordered
             backups.append(BackUp(short, names, due, labels_of(spec).get(REPOSITORY, "")))
@@ -59,12 +59,12 @@ def plan_backups(
                 f"volume {names[0]} has data, but gets its backup labels only after {due[0]} has changed. "
                 f"Deploy the backup labels first, without a change of {due[0]}."
             )
-            plan.refusals.append(desired.at(short, "Labels", text))
+            plan.refusals.append(desired.prefix_place(short, "Labels", text))
     return backups, needs
 
 
 def add_backups(backups: list[BackUp], plan: Plan) -> None:
-    """Put each before the first of its services."""
+    """Insert each backup into the plan before the first of its services."""
     for backup in backups:
         first = next(it for short, it in plan.services.items() if short in backup.before)
         plan.changes.insert(plan.changes.index(first), backup)
@@ -84,22 +84,22 @@ def warn_of_lower_keep(before: Json | None, spec: Json, level: int) -> list[str]
     return [f"{change}. The backups that it no longer keeps are deleted {when}, unless you raise it again."]
 
 
-def named_before(labels: Mapping[str, str]) -> list[str]:
-    """The services before whose change a service with these labels is backed up."""
-    return _listed(labels.get(BEFORE, ""))
+def list_backup_triggers(labels: Mapping[str, str]) -> list[str]:
+    """Return the services before whose change a service with these labels is backed up."""
+    return _split_list(labels.get(BEFORE, ""))
 
 
-def _listed(text: str) -> list[str]:
+def _split_list(text: str) -> list[str]:
     return [part.strip() for part in text.split(",") if part.strip()]
 
 
 def _starts_tasks(change: DeclareService) -> bool:
-    """New labels alone bring no new code."""
+    """Return whether a change starts new tasks. New labels alone do not."""
     return any(read(change.spec, part) != read(change.current, f"Spec.{part}") for part in ("TaskTemplate", "Mode"))
 
 
-def _after(short: str, due: tuple[str, ...], needs: Needs) -> Needs | None:
-    """`needs` in which the due services wait for this one; None if it waits for one of them, or is one."""
+def _add_waits(short: str, due: tuple[str, ...], needs: Needs) -> Needs | None:
+    """Return `needs` with the due services waiting for this service, or None if that makes a cycle."""
     trial = needs | {name: needs[name] | {short: "healthy"} for name in due}
     try:
         graphlib.TopologicalSorter(trial).prepare()
@@ -108,11 +108,11 @@ def _after(short: str, due: tuple[str, ...], needs: Needs) -> Needs | None:
     return trial
 
 
-def _with_data(short: str, spec: Json, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
-    """The service's volumes that its backups cover, unless they are about to begin empty."""
+def _list_volumes_with_data(short: str, spec: Json, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
+    """Return the service's volumes that its backups cover, unless they are about to begin empty."""
     managed = {volume["Name"] for volume in state.volumes}
     names = list(dict.fromkeys(list_covered(spec)))
-    if is_first and state.service(short):  # a volume that it gains may take over a container's folder
+    if is_first and state.find_service(short):  # a volume that it gains may take over a container's folder
         return tuple(name for name in names if name in managed | plan.volumes)
     return tuple(name for name in names if name in managed | state.unmanaged_data)
 
@@ -120,48 +120,48 @@ def _with_data(short: str, spec: Json, state: State, plan: Plan, is_first: bool)
 def list_covered(spec: Json) -> Iterator[str]:
     """Yield the names of the volumes that the service's backups would cover."""
     labels = labels_of(spec)
-    mounts = [it for it in mounts_in(spec) if it.get("Type") == "volume" and it.get("Source")]
-    if targets := _listed(labels.get(_TARGETS, "")):
+    mounts = [it for it in list_mounts(spec) if it.get("Type") == "volume" and it.get("Source")]
+    if targets := _split_list(labels.get(_TARGETS, "")):
         mounts = [it for it in mounts if it["Target"] in targets]
     elif COMMAND in labels:
-        mounts = [it for it in mounts if FOLDER not in labels_on(it)] or mounts
+        mounts = [it for it in mounts if FOLDER not in read_mount_labels(it)] or mounts
     for slot in range(1, (read(spec, "Mode.Replicated.Replicas") or 1) + 1):
         yield from (SLOT.sub(str(slot), _SERVICE.sub(spec["Name"], it["Source"])) for it in mounts)
 
 
 def _has_backups(short: str, names: tuple[str, ...], state: State) -> bool:
-    """Whether the cluster can back the volumes up as it is now. It remembers the labels of a removed service."""
-    spec = state.spec(short) or read(state.departed.get(state.full(short)), "Spec") or {}
+    """Return whether the cluster can back the volumes up as it is now. It remembers the labels of a removed service."""
+    spec = state.find_spec(short) or read(state.departed.get(state.to_full_name(short)), "Spec") or {}
     managed = {volume["Name"] for volume in state.volumes}
     return REPOSITORY in labels_of(spec) and managed.issuperset(names)
 
 
-def stack_file_refusals(desired: Desired) -> list[str]:
-    """All services of a stack file change at once."""
+def reject_stack_file_backups(desired: Desired) -> list[str]:
+    """Return a refusal for each service with the label BEFORE, because a stack file changes all services at once."""
     text = f"label {BEFORE} needs `swarm deploy`, or swarm_stack with mode: compose"
     labelled = [short for short, given in desired.services.items() if BEFORE in (given.get("labels") or {})]
-    return [f"service {desired.full(short)}: {text}" for short in labelled]
+    return [f"service {desired.to_full_name(short)}: {text}" for short in labelled]
 
 
-def backups_of(entry: Json) -> list[Json]:
-    """The finished backups of a history's entry."""
+def list_finished_backups(entry: Json) -> list[Json]:
+    """Return the finished backups of a history's entry."""
     return [it for it in entry.get("Backups") or () if it.get("Snapshot")]
 
 
-def described(backup: Json) -> str:
-    """A finished backup in a sentence."""
+def describe_backup(backup: Json) -> str:
+    """Describe a finished backup for use in a sentence."""
     kind = "dump" if backup["Snapshot"]["Dump"] else "backup"
     return f"{kind} {backup['Snapshot']['ID'][:ID]} of volume {backup['Volume']}"
 
 
-def way_back(
+def advise_data_restore(
     history: list[Json], number: int, volumes: Sequence[Json], services: Mapping[str, Json], level: int
 ) -> list[str]:
-    """Tell how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
+    """Explain how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
     the managed ones, and `services` those after the rollback, by name."""
     first: dict[str, tuple[Json, Json]] = {}
     for entry in (it for it in history if it["Number"] > number):
-        for backup in backups_of(entry):
+        for backup in list_finished_backups(entry):
             first.setdefault(backup["Volume"], (entry, backup))
     together: dict[str, list[tuple[Json, Json]]] = {}
     for entry, backup in first.values():
@@ -171,14 +171,16 @@ def way_back(
         for entry, backup in members:
             moment = f"{backup['Snapshot']['Time'][:10]} {backup['Snapshot']['Time'][11:19]} UTC"
             lines.append(
-                f"Deployment {entry['Number']} made {described(backup)} before {backup['Before']}, at {moment}."
+                f"Deployment {entry['Number']} made {describe_backup(backup)} before {backup['Before']}, at {moment}."
             )
-        lines += _steps([backup for _entry, backup in members], volumes, services, level)
+        lines += _list_restore_steps([backup for _entry, backup in members], volumes, services, level)
     return lines
 
 
-def _steps(backups: list[Json], volumes: Sequence[Json], services: Mapping[str, Json], level: int) -> list[str]:
-    """Tell how to restore one job's backups. Without --together, several volumes need their services stopped."""
+def _list_restore_steps(
+    backups: list[Json], volumes: Sequence[Json], services: Mapping[str, Json], level: int
+) -> list[str]:
+    """Explain how to restore one job's backups. Without --together, several volumes need their services stopped."""
     aim = "To return to that data and give up all later changes"
     arguments = [f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups]
     if backups[0]["Snapshot"]["Dump"]:

@@ -12,16 +12,25 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Kind
 from ...resources.patch import labels_of
-from ...resources.volumes import managed_volumes
+from ...resources.volumes import list_managed_volumes
 from ..desired import Desired, ProjectFolder
-from ..image.images import for_each
-from ..state import NO_FILES, Donor, State, VolumeFiles, of_stack
+from ..image.images import query_each
+from ..state import NO_FILES, Donor, State, VolumeFiles, make_stack_filter
 from . import merges, writes
 from .kept_folders import SCRATCH
-from .project_folders import CONTENT, DATA, MERGE_LEVEL, MERGED, deployed_kinds, shown, version_of, volume_of
+from .project_folders import (
+    CONTENT,
+    DATA,
+    MERGE_LEVEL,
+    MERGED,
+    find_deployed_kinds,
+    format_folder,
+    name_folder_volume,
+    parse_files_version,
+)
 
 
-def _on(node: str, call: str) -> str:
+def _make_node_path(node: str, call: str) -> str:
     return f"/swarm-agent/v1/nodes/{node}/{call}"
 
 
@@ -38,12 +47,18 @@ def find_folder_base(client: Client, stack: str, path: str) -> Json:
 def find_host(volume: str, state: State) -> str:
     """Return the id of a volume's node, or "". One that is not managed is where a task uses it."""
     owner = next((it["NodeID"] for it in state.volumes if it["Name"] == volume), "")
-    used = {it.get("Source"): task["NodeID"] for task in writes.running(state) for it in writes.mounts_of(task["Spec"])}
+    used = {
+        it.get("Source"): task["NodeID"]
+        for task in writes.list_running_tasks(state)
+        for it in writes.list_task_mounts(task["Spec"])
+    }
     return str(owner or used.get(volume, ""))
 
 
-def _ask(client: Client, volume: str, state: State, listing: Json | None = None, **query: object) -> Json | None:
-    """None if no host has the volume yet. With a listing, the answer has the conflicts of those files."""
+def _query_volume(
+    client: Client, volume: str, state: State, listing: Json | None = None, **query: object
+) -> Json | None:
+    """Return the host's answer about a volume, or None if no host has it. With a listing, it includes conflicts."""
     if not (node := find_host(volume, state)) or state.level < MERGE_LEVEL:
         return None
     record = next((it for it in state.volumes if it["Name"] == volume), {})
@@ -52,7 +67,7 @@ def _ask(client: Client, volume: str, state: State, listing: Json | None = None,
     silent = ClientError(f"{host} does not answer. Wait for it, or if it is lost, run `swarm volume recover {lost}`.")
     if record.get("State") == "unavailable":
         raise silent
-    path = _on(node, f"folders/{volume}")
+    path = _make_node_path(node, f"folders/{volume}")
     try:
         return dict(client.get(path, **query) if listing is None else client.post(path, listing))
     except ApiError as error:
@@ -63,115 +78,130 @@ def _ask(client: Client, volume: str, state: State, listing: Json | None = None,
         return None
 
 
-def _files(answer: Json) -> VolumeFiles:
-    return VolumeFiles(version_of(answer["Files"]), answer["Revision"], answer["Conflicts"])
+def _parse_files(answer: Json) -> VolumeFiles:
+    return VolumeFiles(parse_files_version(answer["Files"]), answer["Revision"], answer["Conflicts"])
 
 
-def volume_files(client: Client, state: State, volumes: Iterable[str]) -> dict[str, VolumeFiles]:
-    """What the volumes that exist have now."""
+def read_volume_files(client: Client, state: State, volumes: Iterable[str]) -> dict[str, VolumeFiles]:
+    """Return the state of the project's files in each volume that exists."""
 
-    def read(volume: str) -> VolumeFiles | None:
+    def read_volume(volume: str) -> VolumeFiles | None:
         try:
-            answer = _ask(client, volume, state)
+            answer = _query_volume(client, volume, state)
         except ClientError as error:
             return VolumeFiles(error=error.reason)
-        return _files(answer) if answer else None
+        return _parse_files(answer) if answer else None
 
-    return {volume: files for volume, files in for_each(read, volumes).items() if files}
+    return {volume: files for volume, files in query_each(read_volume, volumes).items() if files}
 
 
-def recall(client: Client, state: State, read_only: list[str]) -> dict[str, str]:
-    """The kinds of the deployed folders. One that nobody may write to any more leaves its volume, if no task has ever
-    written there."""
-    kinds = deployed_kinds(state, read_only)
+def read_folder_kinds(client: Client, state: State, read_only: list[str]) -> dict[str, str]:
+    """Return the kinds of the deployed folders.
+
+    A folder that is now read-only is omitted, and so leaves its volume, if no task has ever written to it."""
+    kinds = find_deployed_kinds(state, read_only)
     # The command of release 0.6 takes every folder with a volume for data, and deploys it so.
-    data = {volume_of(state.stack, path): path for path, kind in kinds.items() if kind == DATA}
-    found = volume_files(client, state, data)
+    data = {name_folder_volume(state.stack, path): path for path, kind in kinds.items() if kind == DATA}
+    found = read_volume_files(client, state, data)
     kinds |= {data[volume]: MERGED for volume, files in found.items() if files.version not in ("", NO_FILES)}
     for path in (it for it in read_only if kinds.get(it, CONTENT) != CONTENT):
-        answer = _ask(client, volume_of(state.stack, path), state, written=True)
+        answer = _query_volume(client, name_folder_volume(state.stack, path), state, written=True)
         if answer and not answer["Written"]:
             del kinds[path]
     return kinds
 
 
-def written_files(client: Client, state: State, scratch: Mapping[str, str]) -> dict[str, list[str]]:
-    """By task: some files in its content. `scratch` replaces that label, by a service's name or a task's id."""
+def read_written_files(client: Client, state: State, scratch: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return some files that each task wrote to its content. `scratch` overrides that label, by service or task."""
     services = {service["ID"]: service for service in state.all_services}
     tasks = {
         it["ID"]: it
-        for it in writes.running(state)
-        if it["ServiceID"] in services and writes.content_of(it.get("Spec"))
+        for it in writes.list_running_tasks(state)
+        if it["ServiceID"] in services and writes.list_writable_content(it.get("Spec"))
     }
 
-    def read(task_id: str) -> list[str]:
+    def read_task_files(task_id: str) -> list[str]:
         task, service = tasks[task_id], services[tasks[task_id]["ServiceID"]]
         label = scratch.get(task_id) or scratch.get(service["Spec"]["Name"], labels_of(service).get(SCRATCH, ""))
         try:
-            return list(client.get(_on(task["NodeID"], f"copies/{task_id}"), scratch=label))
+            return list(client.get(_make_node_path(task["NodeID"], f"copies/{task_id}"), scratch=label))
         except ClientError:  # its host is down or older, so its last report must do
             return [path for path in task["Status"].get("Written", []) if not writes.is_scratch(label, path)]
 
-    return {task_id: files for task_id, files in for_each(read, tasks).items() if files}
+    return {task_id: files for task_id, files in query_each(read_task_files, tasks).items() if files}
 
 
 def read_folders(client: Client, desired: Desired, state: State) -> tuple[dict[str, VolumeFiles], dict[str, list[str]]]:
-    """The `volume_files` and the `written` of a deployment's state."""
-    scratch = {desired.full(short): given["labels"].get(SCRATCH, "") for short, given in desired.services.items()}
-    written = written_files(client, state, scratch)
+    """Return the `volume_files` and the `written` of a deployment's state."""
+    scratch = {
+        desired.to_full_name(short): given["labels"].get(SCRATCH, "") for short, given in desired.services.items()
+    }
+    written = read_written_files(client, state, scratch)
     merged = {it["volume"]: it for it in desired.folders if it["kind"] == MERGED}
-    found = volume_files(client, state, merged)
+    found = read_volume_files(client, state, merged)
     for volume, files in found.items():
         if not files.error and (files.version != merged[volume]["digest"] or files.conflicts):
-            answer = _ask(client, volume, state, merged[volume]["listing"])
-            found[volume] = merges.previewed(answer, merged[volume]) if answer else files
-    donors = merges.donors(desired, state, written)
+            answer = _query_volume(client, volume, state, merged[volume]["listing"])
+            found[volume] = merges.parse_preview(answer, merged[volume]) if answer else files
+    donors = merges.choose_donors(desired, state, written)
     for folder in (it for it in desired.folders if it["volume"] in donors):
-        found[folder["volume"]] = _taken_over(client, folder, donors[folder["volume"]])
+        found[folder["volume"]] = _preview_takeover(client, folder, donors[folder["volume"]])
     for donor in donors.values():
-        scratch[donor.task] = f"{scratch.get(donor.task) or scratch[desired.full(donor.service)]},{donor.target}"
-    return found, written_files(client, state, scratch) if donors else written
+        scratch[donor.task] = (
+            f"{scratch.get(donor.task) or scratch[desired.to_full_name(donor.service)]},{donor.target}"
+        )
+    return found, read_written_files(client, state, scratch) if donors else written
 
 
-def _taken_over(client: Client, folder: ProjectFolder, donor: Donor) -> VolumeFiles:
+def _preview_takeover(client: Client, folder: ProjectFolder, donor: Donor) -> VolumeFiles:
     if folder["kind"] != MERGED:
         return VolumeFiles(is_due=True, donor=donor)
-    answer = client.post(_on(donor.node, f"copies/{donor.task}"), folder["listing"], target=donor.target)
-    return replace(merges.previewed(answer, folder), donor=donor)
+    answer = client.post(_make_node_path(donor.node, f"copies/{donor.task}"), folder["listing"], target=donor.target)
+    return replace(merges.parse_preview(answer, folder), donor=donor)
 
 
-def shortfalls(client: Client, stack: str, services: Iterable[Json]) -> list[str]:
-    """After a rollout: which of the services' files are not in their volumes."""
-    if not (wanted := merges.wanted_versions([service["Spec"] for service in services])):
+def check_merged_files(client: Client, stack: str, services: Iterable[Json]) -> list[str]:
+    """Return a message for each volume that lacks the services' files after a rollout."""
+    if not (wanted := merges.collect_wanted_versions([service["Spec"] for service in services])):
         return []
     state = State(
-        stack, MERGE_LEVEL, volumes=managed_volumes(client), tasks=client.get("/tasks", filters=of_stack(stack))
+        stack,
+        MERGE_LEVEL,
+        volumes=list_managed_volumes(client),
+        tasks=client.get("/tasks", filters=make_stack_filter(stack)),
     )
-    return list(merges.shortfalls(wanted, replace(state, volume_files=volume_files(client, state, wanted))))
+    return list(
+        merges.describe_missing_files(wanted, replace(state, volume_files=read_volume_files(client, state, wanted)))
+    )
 
 
-def after_failure(client: Client, desired: Desired, before: State) -> list[str]:
-    """Which files each merged folder has now. All its services see the same ones, whichever version they run."""
+def describe_folder_versions(client: Client, desired: Desired, before: State) -> list[str]:
+    """Return which files each merged folder has now. All its services see the same ones, whichever version they run."""
     due = [
         it
         for it in desired.folders
         if it["kind"] == MERGED and before.volume_files.get(it["volume"], VolumeFiles()).is_due
     ]
-    now, lines = volume_files(client, before, (it["volume"] for it in due)), []
+    now, lines = read_volume_files(client, before, (it["volume"] for it in due)), []
     for folder in (it for it in due if it["volume"] in now and not now[it["volume"]].error):
         age = "new" if now[folder["volume"]].version == folder["digest"] else "old"
         lines.append(
-            f"{shown(folder['path'])} has the {age} files for: {', '.join(merges.users_of(folder['volume'], desired))}"
+            f"{format_folder(folder['path'])} has the {age} files for: "
+            f"{', '.join(merges.list_volume_users(folder['volume'], desired))}"
         )
     return lines
 
 
-def losses_on(client: Client, node: str) -> list[str]:
-    """What a drain of a node would drop of its tasks' content."""
-    tasks = [it for it in client.get("/tasks", filters={"node": {node: True}}) if writes.content_of(it.get("Spec"))]
+def describe_drain_losses(client: Client, node: str) -> list[str]:
+    """Describe the files in tasks' content that a drain of this node would delete."""
+    tasks = [
+        it
+        for it in client.get("/tasks", filters={"node": {node: True}})
+        if writes.list_writable_content(it.get("Spec"))
+    ]
     services = {it["ID"]: it for it in client.get("/services")} if tasks else {}
-    written = written_files(client, State("", all_services=[*services.values()], tasks=tasks), {})
+    written = read_written_files(client, State("", all_services=[*services.values()], tasks=tasks), {})
     by_service = {
         it["Spec"]["Name"]: [task for task in tasks if task["ServiceID"] == it["ID"]] for it in services.values()
     }
-    return [text for name, own in by_service.items() if (text := writes.loss_of(name, own, written))]
+    return [text for name, own in by_service.items() if (text := writes.describe_loss(name, own, written))]

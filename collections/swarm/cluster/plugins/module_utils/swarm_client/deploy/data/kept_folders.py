@@ -25,13 +25,13 @@ _PLAIN_PATH = re.compile(r"(/[a-zA-Z0-9_-]+)+")
 _LONGEST_PATH = 120
 
 
-def cleaned(path: str) -> str:
-    """A path in a container as the engine understands it."""
+def clean_path(path: str) -> str:
+    """Return a path in a container as the engine understands it."""
     return posixpath.normpath("/" + path.lstrip("/"))
 
 
-def volume_name(service: str, folder: str, slot: str = _SLOT) -> str:
-    """No two folders get the same name, and a service's name has no dot."""
+def name_kept_volume(service: str, folder: str, slot: str = _SLOT) -> str:
+    """Return a kept folder's volume name. It is unique, because a service's name has no dot."""
     words = ".".join(re.findall(r"[a-zA-Z0-9_-]+", folder[:_LONGEST_PATH]))
     if len(folder) > _LONGEST_PATH or not _PLAIN_PATH.fullmatch(folder):
         words += ".." + hashlib.sha256(folder.encode(errors="replace")).hexdigest()[:8]
@@ -53,24 +53,24 @@ class Folders:
     replicas: int
 
     @classmethod
-    def of(cls, service: str, params: Json, current: Json | None, declared: Iterable[str] | None) -> Folders:
-        """`declared` are the image's folders. While they are unknown, the service keeps what it keeps."""
+    def from_service(cls, service: str, params: Json, current: Json | None, declared: Iterable[str] | None) -> Folders:
+        """Find a service's folders. `declared` are the image's; if they are unknown, the kept folders stay the same."""
         mounts = read(current, "TaskTemplate.ContainerSpec.Mounts") or []
         kept = frozenset(it["Target"] for it in mounts if FOLDER in (read(it, "VolumeOptions.Labels") or {}))
         listed = [mount["target"] for mount in params["mounts"] if _is_anonymous(mount)]
         scratch = [word.strip() for word in params["labels"].get(SCRATCH, "").split(",") if word.strip()]
         others = [*(mount["target"] for mount in params["mounts"] if not _is_anonymous(mount)), *scratch]
-        paths = {*map(cleaned, listed), *map(cleaned, kept if declared is None else declared)}
-        paths = paths.difference(map(cleaned, others)) if may_have_data(params) else set()
+        paths = {*map(clean_path, listed), *map(clean_path, kept if declared is None else declared)}
+        paths = paths.difference(map(clean_path, others)) if may_have_data(params) else set()
         return cls(service, params, tuple(sorted(paths)), kept, params.get("replicas") or 1)
 
     @property
     def names(self) -> list[str]:
-        """The volumes that it would get."""
-        return [volume_name(self.service, path) for path in self.paths]
+        """Return the volumes that it would get."""
+        return [name_kept_volume(self.service, path) for path in self.paths]
 
-    def obstacle(self, level: int, is_managed: bool) -> str:
-        """Why its folders get no volumes; "" if they do. `is_managed`: whether its named volumes are."""
+    def find_obstacle(self, level: int, is_managed: bool) -> str:
+        """Return why the folders get no volumes, or "". `is_managed`: whether the named volumes are managed."""
         if self.params["mode"] != "replicated":
             return "it is global; mount a named volume there"
         if any("{{" in path for path in self.paths):
@@ -81,31 +81,31 @@ class Folders:
             return f"it has several replicas; to give each a volume, label it {LABEL}={MANAGED}"
         return ""
 
-    def warning(self, obstacle: str) -> str:
-        """For folders that get no volumes."""
+    def format_warning(self, obstacle: str) -> str:
+        """Return the warning about folders that get no volumes."""
         return (
             f"service {self.service} loses the data in {', '.join(self.paths)} with each update or restart, because "
-            f"{obstacle}. If that data need not last, label the service {SCRATCH}=all."
+            f"{obstacle}. If that data is temporary, label the service {SCRATCH}=all."
         )
 
-    def mounted(self, stack: str) -> Json:
-        """The service's parameters with a volume for each folder."""
-        listed = {cleaned(mount["target"]): mount for mount in self.params["mounts"] if _is_anonymous(mount)}
-        mounts = [mount for mount in self.params["mounts"] if cleaned(mount["target"]) not in self.paths]
+    def add_mounts(self, stack: str) -> Json:
+        """Return the service's parameters with a volume for each folder."""
+        listed = {clean_path(mount["target"]): mount for mount in self.params["mounts"] if _is_anonymous(mount)}
+        mounts = [mount for mount in self.params["mounts"] if clean_path(mount["target"]) not in self.paths]
         for path, name in zip(self.paths, self.names, strict=True):
             labels = {NAMESPACE: stack, FOLDER: path}
             mounts.append({**listed.get(path, {}), "type": "volume", "source": name, "target": path, "labels": labels})
         orders = {key: {**self.params[key], "order": "stop-first"} for key in ("update_config", "rollback_config")}
         return {**self.params, "mounts": mounts, **orders}
 
-    def described(self) -> list[Json]:
-        """For the module's result and the plan."""
+    def describe(self) -> list[Json]:
+        """Describe the folders for the module's result and the plan."""
         slot = "1" if self.replicas == 1 else _SLOT
         return [
             {
                 "service": self.service,
                 "folder": path,
-                "volume": volume_name(self.service, path, slot),
+                "volume": name_kept_volume(self.service, path, slot),
                 "new": path not in self.kept,
             }
             for path in self.paths
@@ -113,12 +113,12 @@ class Folders:
 
 
 def may_have_data(params: Json) -> bool:
-    """Whether a service's anonymous volumes matter. Each run of a job begins anew."""
+    """Return whether a service's anonymous volumes matter. Each run of a job begins anew."""
     scratch = [word.strip() for word in params["labels"].get(SCRATCH, "").split(",")]
     return "all" not in scratch and not params["mode"].endswith("-job")
 
 
-def left_over(
+def warn_of_unused_volumes(
     stack: str, volumes: Iterable[Json], mounted: set[str], keeping: Iterable[Folders], staying: set[str]
 ) -> Iterator[str]:
     """Warn about the volumes of folders that no task will have. `mounted`: the volumes that the files use.

@@ -1,4 +1,4 @@
-"""Makes sure of a service's new managed volumes while its old tasks still run. No I/O."""
+"""Checks a service's new managed volumes while its old tasks still run. No I/O."""
 
 from __future__ import annotations
 
@@ -8,50 +8,53 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import DeclareService, Plan, Remove
 from ..desired import Desired
-from ..state import SLOT, State, mounts_in
-from .writes import running
+from ..state import SLOT, State, list_mounts
+from .writes import list_running_tasks
 
 _LOST = ("unavailable", "missing")
 
 
-def refusals(desired: Desired, state: State, plan: Plan) -> Iterator[str]:
-    """The `problems`, each with its line."""
-    for short, problem in problems(state, plan, desired.stack_file):
-        yield desired.at(short, "Mounts", f"{problem}. No service was changed.")
+def find_refusals(desired: Desired, state: State, plan: Plan) -> Iterator[str]:
+    """Yield the results of `find_problems`, each with its line in the file."""
+    for short, problem in find_problems(state, plan, desired.stack_file):
+        yield desired.prefix_place(short, "Mounts", f"{problem}. No service was changed.")
 
 
-def problems(state: State, plan: Plan, is_stack_file: bool = False) -> Iterator[tuple[str, str]]:
-    """The services whose new tasks would wait for a volume until a user acts, each with the reason."""
+def find_problems(state: State, plan: Plan, is_stack_file: bool = False) -> Iterator[tuple[str, str]]:
+    """Yield the services whose new tasks would wait for a volume until a user acts, each with the reason."""
     owned = {volume["Name"]: volume for volume in state.volumes if volume["Hostname"] and volume["State"] != "moving"}
     for change in plan.services.values():
         stops_a_task = _stops_a_task(change, state, plan)
         if is_stack_file and not stops_a_task:  # Docker accepts a service whose tasks cannot start
             continue
         for slot in range(1, (read(change.spec, "Mode.Replicated.Replicas") or 1) + 1):
-            before = _names(read(change.current, "Spec"), slot)
-            volumes = [owned[name] for name in _names(change.spec, slot) if name in owned]
+            before = _list_volume_names(read(change.current, "Spec"), slot)
+            volumes = [owned[name] for name in _list_volume_names(change.spec, slot) if name in owned]
             new = [volume for volume in volumes if volume["Name"] not in before]
             lost = [volume["Problem"] for volume in new if stops_a_task and volume["State"] in _LOST]
-            if problem := next(iter(lost), "") or (new and _apart(volumes, new)):
+            if problem := next(iter(lost), "") or (new and _advise_moves(volumes, new)):
                 yield change.short, problem
 
 
-def _names(spec: Json | None, slot: int) -> list[str]:
-    return [SLOT.sub(str(slot), it.get("Source", "")) for it in mounts_in(spec) if it.get("Type") == "volume"]
+def _list_volume_names(spec: Json | None, slot: int) -> list[str]:
+    return [SLOT.sub(str(slot), it.get("Source", "")) for it in list_mounts(spec) if it.get("Type") == "volume"]
 
 
 def _stops_a_task(change: DeclareService, state: State, plan: Plan) -> bool:
     renamed = [it.found for it in plan.changes if isinstance(it, Remove) and change.short in it.successors]
     ending = {service["ID"] for service in (change.current, *renamed) if service}
-    return any(task["ServiceID"] in ending for task in running(state))
+    return any(task["ServiceID"] in ending for task in list_running_tasks(state))
 
 
-def _apart(volumes: list[Json], new: list[Json]) -> str:
-    """The volumes that the service has already need not move."""
+def _advise_moves(volumes: list[Json], new: list[Json]) -> str:
+    """Return how to move the volumes to one host, or "" if they are on one. The service's current volumes stay."""
     home = next((volume for volume in volumes if volume not in new), volumes[0])
     far = {volume["Name"]: volume["Hostname"] for volume in volumes if volume["Hostname"] != home["Hostname"]}
     if not far:
         return ""
     places = ", ".join(f"volume {name} is on {host}" for name, host in far.items())
     moves = " and ".join(f"`swarm volume move {name} {home['Hostname']}`" for name in far)
-    return f"it needs one host: {places}, but volume {home['Name']} is on {home['Hostname']}. First run {moves}"
+    return (
+        f"the service's volumes must be on one host: {places}, "
+        f"but volume {home['Name']} is on {home['Hostname']}. First run {moves}"
+    )

@@ -7,7 +7,7 @@ import re
 from ..changes import Plan
 from ..desired import Desired
 from ..state import State
-from .project_folders import path_of, shown
+from .project_folders import format_folder, parse_folder_path
 
 _WAY_OUT = re.compile(r"(\.\./|~/)+")
 
@@ -18,7 +18,7 @@ def review_outer_folders(desired: Desired, state: State, plan: Plan) -> None:
     others = {}
     for name in (volume["Name"] for volume in state.volumes):
         stack = name.partition(".")[0]
-        if stack != state.stack and (path := path_of(stack, name)):
+        if stack != state.stack and (path := parse_folder_path(stack, name)):
             others[name] = path
     in_use = {volume["Name"] for volume in state.volumes if volume["Services"]}
     for folder in (it for it in desired.folders if it["volume"]):
@@ -26,7 +26,7 @@ def review_outer_folders(desired: Desired, state: State, plan: Plan) -> None:
         twins = sorted(
             name for name, other in others.items() if _may_be_same(path, other) and (is_new or name in in_use)
         )
-        fact = f"{folder['place']}: {shown(path)} is volume {folder['volume']}"
+        fact = f"{folder['place']}: {format_folder(path)} is volume {folder['volume']}"
         if twins:
             (plan.warnings if is_new else plan.notes).append(f"{fact}, {_describe_twin(twins[0])}")
         elif is_new and _WAY_OUT.match(path) and not folder["listing"]:
@@ -47,7 +47,7 @@ def _describe_twin(volume: str) -> str:
 
 
 def _may_be_same(one: str, other: str) -> bool:
-    """Whether two projects' paths can mean one folder, as ../uploads twice, or ../shop/uploads and ./uploads."""
+    """Return whether two projects' paths can mean one folder, as ../uploads twice, or ../shop/uploads and ./uploads."""
     for outer, second in ((one, other), (other, one)):
         can_reach = _WAY_OUT.match(second) or "/" in _WAY_OUT.sub("", outer)
         if _WAY_OUT.match(outer) and can_reach and outer.endswith(f"/{_WAY_OUT.sub('', second)}"):

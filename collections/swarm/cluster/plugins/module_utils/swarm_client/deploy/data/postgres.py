@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from ...api.answers import Json
 from ...resources.patch import read
-from ..state import SLOT, mounts_in
-from .kept_folders import cleaned, volume_name
+from ..state import SLOT, list_mounts
+from .kept_folders import clean_path, name_kept_volume
 
 HOME = "/var/lib/postgresql"
 _NEW_LAYOUT = 18
@@ -78,15 +78,15 @@ def parse_variables(entries: Iterable[str] | None) -> dict[str, str]:
 def locate_mounts(spec: Json) -> dict[str, Place | None]:
     """Return the first replica's mounts by target. One that keeps no write has no place."""
     places: dict[str, Place | None] = {}
-    for mount in mounts_in(spec):
+    for mount in list_mounts(spec):
         source = _SERVICE.sub(spec["Name"], SLOT.sub("1", mount.get("Source", "")))
         kind = mount.get("Type") if source and not mount.get("ReadOnly") else None
         place = None
         if kind == "volume":
-            place = Place(source, cleaned(read(mount, "VolumeOptions.Subpath") or ""))
+            place = Place(source, clean_path(read(mount, "VolumeOptions.Subpath") or ""))
         elif kind == "bind":
-            place = Place("", cleaned(source))
-        places[cleaned(mount["Target"])] = place
+            place = Place("", clean_path(source))
+        places[clean_path(mount["Target"])] = place
     return places
 
 
@@ -102,13 +102,13 @@ def describe_server(spec: Json, image: ImageFacts, will_keep_folders: bool = Fal
     folder = parse_variables(container.get("Env")).get("PGDATA") or of_image.get("PGDATA")
     if not folder or not _MAJOR.fullmatch(major):
         return None
-    folder, mounts, place = cleaned(folder), locate_mounts(spec), None
-    for declared in map(cleaned, image.folders):  # a VOLUME hides a mount at the folder above it
-        kept = Place(volume_name(spec["Name"], declared, "1"), "/")
+    folder, mounts, place = clean_path(folder), locate_mounts(spec), None
+    for declared in map(clean_path, image.folders):  # a VOLUME hides a mount at the folder above it
+        kept = Place(name_kept_volume(spec["Name"], declared, "1"), "/")
         mounts.setdefault(declared, kept if will_keep_folders else None)
     target = max((it for it in mounts if _is_within(folder, it)), key=len, default="")
     if mounted := mounts.get(target):
-        place = Place(mounted.volume, cleaned(mounted.path + folder.removeprefix(target)))
+        place = Place(mounted.volume, clean_path(mounted.path + folder.removeprefix(target)))
     program = (container.get("Args") or ["postgres"])[0]
     has_own_command = bool(container.get("Command")) or not (program == "postgres" or program.startswith("-"))
     return Server(major, folder, place, "PGTARGET" in of_image, has_own_command)  # pgautoupgrade sets PGTARGET
@@ -129,12 +129,12 @@ def find_databases(old: Server | None, new: Server, specs: list[Json], read_volu
 
 
 def _can_upgrade(server: Server, place: Place) -> bool:
-    """Tell whether the image would find older data there and upgrade it. pgautoupgrade looks in PGDATA, and also in
+    """Return whether the image would find older data there and upgrade it. pgautoupgrade looks in PGDATA, and also in
     HOME if PGDATA is the default of version 18."""
     if not server.upgrades_itself or server.place is None:
         return False
     default = f"/{_NEW_LAYOUT}/docker"
-    is_home = server.folder == HOME + default and server.place == Place(place.volume, cleaned(place.path + default))
+    is_home = server.folder == HOME + default and server.place == Place(place.volume, clean_path(place.path + default))
     return place == server.place or is_home
 
 

@@ -17,13 +17,13 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import Plan
 from ..desired import Desired, ProjectFolder
-from ..state import FILES, LEVEL, NO_FILES, State, mounts_in
+from ..state import FILES, LEVEL, NO_FILES, State, list_mounts
 
 MERGED, DATA, CONTENT = "merged", "data", "content"
 KIND_LABELS = {f"swarm.volumes.{kind}": kind for kind in (MERGED, DATA, CONTENT)}
 """On a service: paths in its container, with commas between them."""
 SEND = "swarm.volumes.send"
-"""On a service: paths that travel although git ignores them."""
+"""On a service: paths that are sent although git ignores them."""
 PATH, OWNER = "swarm.volumes.path", "swarm.volumes.owner"
 """On a mount: the folder in the project, and the UID:GID:MODE that it begins with."""
 ORDER = "swarm.volumes.files.order"
@@ -32,63 +32,69 @@ MERGE_LEVEL = 5
 MOST_NAMED = 8  # paths in one note
 
 
-def volume_of(stack: str, path: str) -> str:
-    """A slash becomes a dot. A byte that a name cannot have, or a dot, becomes two dots and its number."""
+def name_folder_volume(stack: str, path: str) -> str:
+    """Return the name of a folder's volume.
+
+    A slash becomes a dot. A byte that a name cannot have, or a dot, becomes two dots and its number."""
     escaped = re.sub(rb"[^a-zA-Z0-9_/-]", lambda found: b"..%02x" % ord(found[0]), os.fsencode(path))
     return f"{stack}.{escaped.decode().replace('/', '.')}"
 
 
-def path_of(stack: str, volume: str) -> str:
-    """The reverse of `volume_of`; "" for another volume."""
+def parse_folder_path(stack: str, volume: str) -> str:
+    """Return the path that `name_folder_volume` has encoded, or "" for another volume."""
     spelled = volume.removeprefix(f"{stack}.").encode()
     path = re.sub(rb"\.\.([0-9a-f]{2})|\.", lambda found: bytes([int(found[1], 16)]) if found[1] else b"/", spelled)
-    return os.fsdecode(path) if volume_of(stack, os.fsdecode(path)) == volume else ""
+    return os.fsdecode(path) if name_folder_volume(stack, os.fsdecode(path)) == volume else ""
 
 
-def shown(path: str) -> str:
-    """A folder as a compose file writes it."""
+def format_folder(path: str) -> str:
+    """Return a folder as a compose file writes it."""
     return path if path.partition("/")[0] in (".", "..", "~") else f"./{path}"
 
 
-def version_of(image: str) -> str:
-    """The digest of the files in a folder's image. Two imports of them have different ids."""
+def parse_files_version(image: str) -> str:
+    """Return the digest of the files in a folder's image. Two imports of them have different ids."""
     return image.partition("@")[0].rpartition(":")[2] or NO_FILES
 
 
 def is_data(mount: Json) -> bool:
-    """Whether a translated mount is the volume of a folder."""
+    """Return whether a translated mount is the volume of a folder."""
     return mount["type"] == "volume" and PATH in mount.get("labels", {})
 
 
-def labels_on(mount: Json) -> dict[str, str]:
-    """The labels of a spec's mount."""
+def read_mount_labels(mount: Json) -> dict[str, str]:
+    """Return the labels of a spec's mount."""
     return dict(read(mount, "VolumeOptions.Labels") or {})
 
 
-def deployed_kinds(state: State, read_only: Collection[str] = ()) -> dict[str, str]:
-    """The kind of each folder that the cluster has, by path. Content that no task could write to has nothing to keep,
-    so it counts only while its path is among the `read_only` ones."""
-    kinds = {path: MERGED for volume in state.volumes if (path := path_of(state.stack, volume["Name"]))}
-    for path, mount in _folder_mounts(state.departed):
-        if path in kinds and mount["Type"] != CONTENT and FILES not in labels_on(mount):
+def find_deployed_kinds(state: State, read_only: Collection[str] = ()) -> dict[str, str]:
+    """Return the kind of each folder that the cluster has, by path.
+
+    Content that no task could write to has nothing to keep, so it counts only while its path is among the `read_only`
+    ones."""
+    kinds = {path: MERGED for volume in state.volumes if (path := parse_folder_path(state.stack, volume["Name"]))}
+    for path, mount in _list_folder_mounts(state.departed):
+        if path in kinds and mount["Type"] != CONTENT and FILES not in read_mount_labels(mount):
             kinds[path] = DATA
-    mounts = _folder_mounts(state.services)
+    mounts = _list_folder_mounts(state.services)
     kinds |= {
         path: CONTENT for path, it in mounts if it["Type"] == CONTENT and (path in read_only or not it.get("ReadOnly"))
     }
-    return kinds | {path: MERGED if FILES in labels_on(it) else DATA for path, it in mounts if it["Type"] != CONTENT}
+    return kinds | {
+        path: MERGED if FILES in read_mount_labels(it) else DATA for path, it in mounts if it["Type"] != CONTENT
+    }
 
 
-def _folder_mounts(services: dict[str, Json]) -> list[tuple[str, Json]]:
-    mounts = [mount for service in services.values() for mount in mounts_in(service["Spec"])]
-    return [(labels_on(mount)[PATH], mount) for mount in mounts if PATH in labels_on(mount)]
+def _list_folder_mounts(services: dict[str, Json]) -> list[tuple[str, Json]]:
+    mounts = [mount for service in services.values() for mount in list_mounts(service["Spec"])]
+    return [(read_mount_labels(mount)[PATH], mount) for mount in mounts if PATH in read_mount_labels(mount)]
 
 
-def review(desired: Desired, state: State, plan: Plan) -> None:
+def review_folders(desired: Desired, state: State, plan: Plan) -> None:
     """Add what the user must know about the folders."""
-    deployed, volumes = deployed_kinds(state), {volume["Name"] for volume in state.volumes}
+    deployed, volumes = find_deployed_kinds(state), {volume["Name"] for volume in state.volumes}
     for folder in desired.folders:
-        path, place, was = shown(folder["path"]), folder["place"], deployed.get(folder["path"], folder["kind"])
+        path, place, was = format_folder(folder["path"]), folder["place"], deployed.get(folder["path"], folder["kind"])
         if state.level < LEVEL:
             plan.refusals.append(f"{place}: {path} needs feature level {LEVEL}; upgrade all hosts first")
         elif state.manager and state.level < MERGE_LEVEL and folder["listing"]:
@@ -100,13 +106,20 @@ def review(desired: Desired, state: State, plan: Plan) -> None:
             plan.refusals.append(f"{place}: another deployment has just given {path} another kind; deploy again")
         if folder["volume"] and folder["volume"] not in volumes:
             plan.new_data.append(folder)
-        plan.notes += _notes(folder, is_new=folder in plan.new_data)
-    plan.notes += [*_ties(desired, plan), *_behind(desired), *_copies(desired), *_files_apart(desired)]
-    plan.warnings += _left_behind(desired, state)
+        plan.notes += _describe_folder(folder, is_new=folder in plan.new_data)
+    plan.notes += [
+        *_describe_host_ties(desired, plan),
+        *_describe_ignored_files(desired),
+        *_describe_copies(desired),
+        *_describe_file_mounts(desired),
+    ]
+    plan.warnings += _warn_of_unmounted_data(desired, state)
 
 
-def _ties(desired: Desired, plan: Plan) -> Iterator[str]:
-    """Said in each plan if the folder has files here, because then it may be meant for reading."""
+def _describe_host_ties(desired: Desired, plan: Plan) -> Iterator[str]:
+    """Yield a note that writable folders tie services to a host.
+
+    Each plan repeats it for a folder with local files, which may be meant only for reading."""
     folders = [it for it in desired.folders if it["kind"] == MERGED and (it["has_files"] or it in plan.new_data)]
     if writable := [it for it in folders if it["writers"]]:
         volumes = {it["volume"] for it in writable}
@@ -114,52 +127,63 @@ def _ties(desired: Desired, plan: Plan) -> Iterator[str]:
             short for short, it in desired.services.items() if any(m.get("source") in volumes for m in it["mounts"])
         ]
         yield (
-            f"What tasks write to {', '.join(shown(it['path']) for it in writable)} is kept. That ties "
+            f"What tasks write to {', '.join(format_folder(it['path']) for it in writable)} is kept. That ties "
             f"{', '.join(tied)} to one host, with a stop in each update. Add :ro to a mount that is only read."
         )
 
 
-def _behind(desired: Desired) -> Iterator[str]:
-    paths = [shown(posixpath.join(it["path"], path)) for it in desired.folders for path in it["behind"] if path != "./"]
+def _describe_ignored_files(desired: Desired) -> Iterator[str]:
+    paths = [
+        format_folder(posixpath.join(it["path"], path))
+        for it in desired.folders
+        for path in it["behind"]
+        if path != "./"
+    ]
     if paths:
         paths.sort(key=lambda path: (not path.endswith("/"), path.count("/")))
         named = [path.replace("././", "./") for path in paths[:MOST_NAMED]]
         more = f" and {len(paths) - MOST_NAMED} more" if len(paths) > MOST_NAMED else ""
         yield (
-            f"Git ignores {', '.join(named)}{more}, so those files stay here. To send what the application needs, name "
+            f"Git ignores {', '.join(named)}{more}, so those files are not sent. "
+            f"To send what the application needs, name "
             f"it in the service's label `{SEND}: PATH`."
         )
 
 
-def _files_apart(desired: Desired) -> Iterator[str]:
-    if paths := [shown(posixpath.normpath(f"{it['path']}/{path}")) for it in desired.folders for path in it["apart"]]:
+def _describe_file_mounts(desired: Desired) -> Iterator[str]:
+    if paths := [
+        format_folder(posixpath.normpath(f"{it['path']}/{path}")) for it in desired.folders for path in it["apart"]
+    ]:
         yield (
             f"A mount of a single file has the project's version, and not what tasks write to it through its folder: "
             f"{', '.join(paths)}. To share such a file, mount the folder."
         )
 
 
-def _copies(desired: Desired) -> Iterator[str]:
+def _describe_copies(desired: Desired) -> Iterator[str]:
     if folders := [it for it in desired.folders if it["kind"] == CONTENT and it["writers"]]:
         writers = dict.fromkeys(name for it in folders for name in it["writers"])
         yield (
-            f"Each task gets its own copy of {', '.join(shown(it['path']) for it in folders)}, and what "
-            f"{', '.join(writers)} writes there goes with the task. Add :ro to a mount that is only read. To keep "
+            f"Each task gets its own copy of {', '.join(format_folder(it['path']) for it in folders)}, and what "
+            f"{', '.join(writers)} writes there is deleted with the task. Add :ro to a mount that is only read. "
+            f"To keep "
             f"writes, name the folder in the label swarm.volumes.{MERGED}."
         )
 
 
-def _notes(folder: ProjectFolder, is_new: bool) -> Iterator[str]:
-    path, volume = shown(folder["path"]), folder["volume"]
+def _describe_folder(folder: ProjectFolder, is_new: bool) -> Iterator[str]:
+    path, volume = format_folder(folder["path"]), folder["volume"]
     is_ignored = folder["behind"] == ["./"]
     if is_ignored:
         yield (
-            f"Git ignores the files of {path}, so they stay here, and the tasks use volume {volume}. If the tasks only "
+            f"Git ignores the files of {path}, so they are not sent, and the tasks use volume {volume}. "
+            f"If the tasks only "
             f"read them, add :ro. To send them to a writable mount, label the service `{SEND}: {path}`."
         )
     if folder["kind"] == DATA and folder["has_files"]:
         yield (
-            f"{path} is data: its files on this machine stay here, and the tasks use volume {volume} on one host. To "
+            f"{path} is data: its files on this machine are not sent, "
+            f"and the tasks use volume {volume} on one host. To "
             f"send the files too, name the folder in the label swarm.volumes.{MERGED}."
         )
     if volume and not folder["writers"] and folder["has_files"] and not folder["labelled"] and not is_new:
@@ -172,18 +196,23 @@ def _notes(folder: ProjectFolder, is_new: bool) -> Iterator[str]:
         yield f"To import them, run: swarm volume import {volume} {quoted}"
 
 
-def _left_behind(desired: Desired, state: State) -> Iterator[str]:
+def _warn_of_unmounted_data(desired: Desired, state: State) -> Iterator[str]:
     whole = desired.whole or desired
     mounted = {mount.get("source") for given in whole.services.values() for mount in given["mounts"]}
-    resting = set(map(desired.full, desired.inactive))
+    resting = set(map(desired.to_full_name, desired.inactive))
     for volume in (it for it in state.volumes if it["Name"] not in mounted and resting.isdisjoint(it["Services"])):
-        if path := path_of(state.stack, name := volume["Name"]):
+        if path := parse_folder_path(state.stack, name := volume["Name"]):
             yield (
-                f"volume {name} has the data of {shown(path)}, but the files no longer mount it. To use it, declare a "
+                f"volume {name} has the data of {format_folder(path)}, but the compose files no longer mount it. "
+                f"To use it, declare a "
                 f"volume with that name. To delete it, run `swarm volume rm {name}`."
             )
     for short, given in desired.services.items():
-        before = {it["Target"]: it.get("Source") for it in mounts_in(state.spec(short)) if PATH not in labels_on(it)}
+        before = {
+            it["Target"]: it.get("Source")
+            for it in list_mounts(state.find_spec(short))
+            if PATH not in read_mount_labels(it)
+        }
         for mount in given["mounts"]:
             if PATH in mount.get("labels", {}) and (old := before.get(mount["target"])) and old != mount["source"]:
-                yield desired.at(short, "Mounts", f"{mount['target']} will no longer have the data of {old}")
+                yield desired.prefix_place(short, "Mounts", f"{mount['target']} will no longer have the data of {old}")

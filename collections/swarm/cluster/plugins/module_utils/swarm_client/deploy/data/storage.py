@@ -39,7 +39,7 @@ class User:
     fixed_host: str = ""  # in its present spec
 
     @classmethod
-    def of(cls, name: str, full_name: str, params: Json, step: Step, current: Json | None = None) -> User:
+    def from_service(cls, name: str, full_name: str, params: Json, step: Step, current: Json | None = None) -> User:
         """Read a translated service. `current` is its present spec."""
         return cls(
             name=name,
@@ -52,30 +52,30 @@ class User:
             tied=step["tied"],
             external=frozenset(step["external"]),
             has_data_folder=any(map(is_data, params["mounts"])),
-            fixed_host=former_host(current or {}),
+            fixed_host=read_fixed_host(current or {}),
         )
 
     @property
     def names(self) -> set[str]:
-        """The volumes of all its slots."""
+        """Return the volumes of all its slots."""
         slots = range(1, self.replicas + 1)
         return {SLOT.sub(str(slot), name) for name in self.volumes for slot in (slots if "{{" in name else (1,))}
 
     @property
     def is_only_writer(self) -> bool:
-        """Whether no two of its tasks have the same volume."""
+        """Return whether no two of its tasks have the same volume."""
         return self.replicas == 1 or all(SLOT.search(name) for name in self.volumes)
 
     @property
     def may_be_managed(self) -> bool:
-        """Whether the cluster accepts a label for it."""
+        """Return whether the cluster accepts a label for it."""
         names = [SLOT.sub("", name) for name in self.volumes] if self.mode == "replicated" else self.volumes
         has_fixed_names = not any("{{" in name for name in names)
         return bool(self.volumes) and has_fixed_names and self.mode.startswith("replicated") and self.label != LOCAL
 
     @property
     def suits_default(self) -> bool:
-        """Whether it is a reason to manage its group's volumes."""
+        """Return whether it is a reason to manage its group's volumes."""
         return self.may_be_managed and (self.has_data_folder or (self.mode == "replicated" and self.is_only_writer))
 
 
@@ -87,20 +87,22 @@ class Decision:
     pinned: dict[str, str] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
 
-    def manages(self, user: User) -> bool:
-        """Whether the service's volumes will be managed."""
+    def manages_volumes(self, user: User) -> bool:
+        """Return whether the service's volumes will be managed."""
         return user.name in self.labels or user.label in (MANAGED, SHARED)
 
-    def among(self, services: Container[str]) -> Decision:
-        """The decision for these services alone."""
+    def select_services(self, services: Container[str]) -> Decision:
+        """Return the decision for these services alone."""
         labels = {name: label for name, label in self.labels.items() if name in services}
         return Decision(labels, {name: host for name, host in self.pinned.items() if name in services}, self.warnings)
 
 
-def decide(users: list[User], owners: dict[str, str] | None) -> Decision:
-    """`owners` has the hostname, or "", of each managed volume. It is None if the cluster cannot manage volumes."""
+def decide_storage(users: list[User], owners: dict[str, str] | None) -> Decision:
+    """Decide which services get managed volumes or a fixed host.
+
+    `owners` has the hostname, or "", of each managed volume. It is None if the cluster cannot manage volumes."""
     decision = Decision()
-    for group in _groups(users):
+    for group in _group_users(users):
         known = [owners[name] for user in group for name in sorted(user.names) if owners and name in owners]
         is_asked = any(user.label in (MANAGED, SHARED) for user in group)
         is_managed = owners is not None and (is_asked or bool(known) or _takes_default(group, decision.warnings))
@@ -123,56 +125,61 @@ def _is_held_by_external(group: list[User], owners: dict[str, str], owner: str) 
     return bool(external) and (is_fixed or not can_follow)
 
 
-def with_folders(
+def add_kept_folders(
     users: list[User], folders: dict[str, Folders], owners: dict[str, str] | None, level: int
 ) -> tuple[list[User], dict[str, Folders], list[str]]:
     """Choose the services whose folders get volumes. Returns all users with those volumes, the folders of the chosen
     ones, and a warning for each other one. Only a managed volume can take over the data of a running task."""
-    plain = decide(users, owners)
+    plain = decide_storage(users, owners)
     candidates = [user for user in users if folders[user.name].paths]
-    obstacles = {user.name: folders[user.name].obstacle(level, plain.manages(user)) for user in candidates}
+    obstacles = {user.name: folders[user.name].find_obstacle(level, plain.manages_volumes(user)) for user in candidates}
 
-    def extended() -> list[User]:
+    def extend_users() -> list[User]:
         names = {name: folders[name].names for name, obstacle in obstacles.items() if not obstacle}
         return [replace(user, volumes=(*user.volumes, *names.get(user.name, ()))) for user in users]
 
-    trial = decide(extended(), owners)
-    for user in (user for user in candidates if not obstacles[user.name] and not trial.manages(user)):
+    trial = decide_storage(extend_users(), owners)
+    for user in (user for user in candidates if not obstacles[user.name] and not trial.manages_volumes(user)):
         obstacles[user.name] = "its volumes are not managed; mount a named volume there"
     keeping = {name: folders[name] for name, obstacle in obstacles.items() if not obstacle}
-    return extended(), keeping, [folders[name].warning(obstacle) for name, obstacle in obstacles.items() if obstacle]
+    return (
+        extend_users(),
+        keeping,
+        [folders[name].format_warning(obstacle) for name, obstacle in obstacles.items() if obstacle],
+    )
 
 
-def former_host(spec: Json) -> str:
-    """The fixed host in a service's spec; "" if it has none."""
-    return named_host(read(spec, "TaskTemplate.Placement.Constraints"))
+def read_fixed_host(spec: Json) -> str:
+    """Return the fixed host in a service's spec; "" if it has none."""
+    return find_named_host(read(spec, "TaskTemplate.Placement.Constraints"))
 
 
-def named_host(constraints: list[str] | None) -> str:
-    """The host that constraints ask for by its name; "" if they do not."""
+def find_named_host(constraints: list[str] | None) -> str:
+    """Return the host that constraints ask for by its name; "" if they do not."""
     for constraint in constraints or []:
         if constraint.replace(" ", "").startswith(ON_HOST):
             return str(constraint.partition("==")[2].strip())
     return ""
 
 
-def adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, str]) -> dict[str, str]:
-    """The host of each volume without an owner that these services have used on one fixed host. `specs` are their
-    present specs. The cluster would wait for a choice if other hosts had volumes of the same name."""
+def plan_adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, str]) -> dict[str, str]:
+    """Return the host of each volume without an owner that these services have used on one fixed host.
+
+    `specs` are their present specs. The cluster would wait for a choice if other hosts had volumes of the same name."""
     hosts: dict[str, set[str]] = {}
     for user in (user for user in users if user.name in specs):
         spec = specs[user.name]
         mounts = read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
         sources = {_SERVICE.sub(spec["Name"], mount.get("Source", "")) for mount in mounts}
         for name in replace(user, volumes=tuple(sources.intersection(user.volumes))).names:
-            hosts.setdefault(name, set()).add(former_host(spec))
+            hosts.setdefault(name, set()).add(read_fixed_host(spec))
     return {
         name: min(found) for name, found in hosts.items() if len(found) == 1 and min(found) and not owners.get(name)
     }
 
 
 def _takes_default(group: list[User], warnings: list[str]) -> bool:
-    """Whether the group's volumes become managed without being asked for."""
+    """Return whether the group's volumes become managed without being asked for."""
     if not any(user.suits_default for user in group) or any(user.label == LOCAL for user in group):
         return False
     spread = [it.name for it in group if not it.may_be_managed or (it.constraints and not it.is_only_writer)]
@@ -189,7 +196,7 @@ def _takes_default(group: list[User], warnings: list[str]) -> bool:
     return False
 
 
-def _groups(users: list[User]) -> list[list[User]]:
+def _group_users(users: list[User]) -> list[list[User]]:
     """Group the services that share volumes, directly or through others."""
     groups: list[tuple[set[str], list[User]]] = []
     for user in users:

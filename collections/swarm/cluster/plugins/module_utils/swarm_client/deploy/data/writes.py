@@ -9,35 +9,35 @@ from collections.abc import Iterator, Mapping
 from ...api.answers import Json
 from ...resources.patch import read
 from ..changes import DeclareService, Plan, Remove
-from ..state import State, mounts_in
-from .kept_folders import FOLDER, SCRATCH, cleaned
-from .project_folders import CONTENT, MERGED, labels_on
+from ..state import State, list_mounts
+from .kept_folders import FOLDER, SCRATCH, clean_path
+from .project_folders import CONTENT, MERGED, read_mount_labels
 
 DROP_WRITES = "--drop-writes (drop_writes in Ansible)"
 _REPLICAS = "Mode.Replicated.Replicas"
 
 
-def running(state: State) -> list[Json]:
-    """The stack's tasks that run."""
+def list_running_tasks(state: State) -> list[Json]:
+    """Return the stack's tasks that run."""
     return [it for it in state.tasks if it["Status"]["State"] == "running" and it["DesiredState"] == "running"]
 
 
-def mounts_of(template: Json | None) -> list[Json]:
-    """The mounts in a task's `Spec`, which is its service's `TaskTemplate`."""
-    return mounts_in({"TaskTemplate": template})
+def list_task_mounts(template: Json | None) -> list[Json]:
+    """Return the mounts in a task's `Spec`, which is its service's `TaskTemplate`."""
+    return list_mounts({"TaskTemplate": template})
 
 
-def content_of(template: Json | None) -> list[Json]:
-    """The writable mounts of content."""
-    return [it for it in mounts_of(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
+def list_writable_content(template: Json | None) -> list[Json]:
+    """Return the writable mounts of content."""
+    return [it for it in list_task_mounts(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
 
 
 def _is_inside(path: str, folder: str) -> bool:
-    return f"{path}/".startswith(f"{cleaned(folder).rstrip('/')}/")
+    return f"{path}/".startswith(f"{clean_path(folder).rstrip('/')}/")
 
 
 def is_scratch(label: str, path: str) -> bool:
-    """Whether a value of the scratch label covers a file."""
+    """Return whether a value of the scratch label covers a file."""
     return any(word == "all" or _is_inside(path, word) for word in map(str.strip, label.split(",")) if word)
 
 
@@ -47,23 +47,25 @@ def _ends_tasks(change: DeclareService) -> bool:
     return is_smaller or any(old.get(part) != new.get(part) for part in ("TaskTemplate", "EndpointSpec"))
 
 
-def losses(state: State, plan: Plan) -> Iterator[str]:
-    """Says for each service which of the state's `written` files the plan would drop, and how to keep them."""
+def describe_losses(state: State, plan: Plan) -> Iterator[str]:
+    """Say for each service which of the state's `written` files the plan would drop, and how to keep them."""
     ending = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
     ending |= {it.name for it in plan.services.values() if _ends_tasks(it)}
-    takeovers = {state.full(it.donor.service) for it in state.volume_files.values() if it.donor}
+    takeovers = {state.to_full_name(it.donor.service) for it in state.volume_files.values() if it.donor}
     for name in sorted(ending & state.services.keys()) if state.written else ():
-        if text := loss_of(name, state.tasks_of(state.services[name]), state.written, name in takeovers):
+        if text := describe_loss(name, state.list_tasks(state.services[name]), state.written, name in takeovers):
             yield text
 
 
-def loss_of(service: str, tasks: list[Json], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:
-    """The message about the files of a service's tasks; "" if they have written none."""
+def describe_loss(service: str, tasks: list[Json], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:
+    """Return the message about the files of a service's tasks; "" if they have written none."""
     writers = [task for task in tasks if task["ID"] in written]
     if not writers:
         return ""
     first = written[writers[0]["ID"]][0]
-    targets = [mount["Target"] for mount in content_of(writers[0]["Spec"]) if _is_inside(first, mount["Target"])]
+    targets = [
+        mount["Target"] for mount in list_writable_content(writers[0]["Spec"]) if _is_inside(first, mount["Target"])
+    ]
     files = "; ".join(f"{', '.join(written[task['ID']])} of task {task['ID']}" for task in writers)
     keeping = f"To keep them, label it `swarm.volumes.{MERGED}: {max(targets, key=len, default='PATH')}` and deploy."
     if writers[1:]:
@@ -71,31 +73,32 @@ def loss_of(service: str, tasks: list[Json], written: Mapping[str, list[str]], h
     return (
         f"service {service} would lose files that it has written, such as {files}. "
         f"{'A new volume takes over the files of only one task.' if has_takeover else keeping} "
-        f"`{_saving(writers[0], first)}` saves one. If they need not last, label the service "
+        f"`{_format_copy_command(writers[0], first)}` saves one file. If the files are temporary, label the service "
         f"`{SCRATCH}: {posixpath.dirname(first)}`."
     )
 
 
-def refusals(state: State, plan: Plan) -> list[str]:
-    """The losses, with the flag that accepts them."""
-    return [f"{text} To go on without them, add {DROP_WRITES}." for text in losses(state, plan)]
+def find_refusals(state: State, plan: Plan) -> list[str]:
+    """Return the losses, with the flag that accepts them."""
+    return [f"{text} To discard the files, add {DROP_WRITES}." for text in describe_losses(state, plan)]
 
 
-def _saving(task: Json, file: str) -> str:
+def _format_copy_command(task: Json, file: str) -> str:
     return f"swarm docker cp {shlex.quote(task['ID'] + ':' + file)} ."
 
 
-def lost(services: list[Json], tasks: list[Json]) -> Iterator[str]:
+def warn_of_lost_writes(services: list[Json], tasks: list[Json]) -> Iterator[str]:
     """Warn about each service with an ended task that wrote to its content, as one that has crashed."""
     for service in services:
-        taken_over = [it["Target"] for it in mounts_in(service["Spec"]) if FOLDER in labels_on(it)]
+        taken_over = [it["Target"] for it in list_mounts(service["Spec"]) if FOLDER in read_mount_labels(it)]
         scratch = ",".join([service["Spec"]["Labels"].get(SCRATCH, ""), *taken_over])
         ended = [it for it in tasks if it["ServiceID"] == service["ID"] and it["Status"]["State"] != "running"]
         for task in sorted(ended, key=lambda it: -it["Version"]["Index"]):
             if files := [path for path in task["Status"].get("Written", []) if not is_scratch(scratch, path)]:
                 yield (
                     f"an ended task of service {service['Spec']['Name']} wrote files that no other task has, such as "
-                    f"{', '.join(files)}. While the task is in the service's history, `{_saving(task, files[0])}` "
-                    f"saves one."
+                    f"{', '.join(files)}. While the task is in the service's history, "
+                    f"`{_format_copy_command(task, files[0])}` "
+                    f"saves one file."
                 )
                 break

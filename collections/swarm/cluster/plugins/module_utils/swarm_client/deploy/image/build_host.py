@@ -19,8 +19,8 @@ POLL = 0.2  # seconds
 CHUNK = 1 << 16  # bytes
 
 
-def _connect(manager: str, node: str) -> socket.socket:
-    """A connection to a node's agent, through the manager's socket. Raises OSError."""
+def _connect_agent(manager: str, node: str) -> socket.socket:
+    """Return a connection to a node's agent, through the manager's socket. Raises OSError."""
     with contextlib.ExitStack() as stack:
         sock = stack.enter_context(socket.socket(socket.AF_UNIX))
         sock.connect(manager)
@@ -38,7 +38,7 @@ def _connect(manager: str, node: str) -> socket.socket:
         return sock
 
 
-def _copy(source: socket.socket, target: socket.socket) -> None:
+def _copy_stream(source: socket.socket, target: socket.socket) -> None:
     with contextlib.suppress(OSError):
         while data := source.recv(CHUNK):
             target.sendall(data)
@@ -47,21 +47,21 @@ def _copy(source: socket.socket, target: socket.socket) -> None:
 
 
 @contextlib.contextmanager
-def socket_of_host(client: Client, manager: str, host: str) -> Iterator[str]:
-    """The path of a socket that leads to the agent of a host. `manager`: the socket of `client`. Raises ClientError."""
+def open_host_socket(client: Client, manager: str, host: str) -> Iterator[str]:
+    """Yield the path of a socket to a host's agent. `manager` is the socket of `client`. Raises ClientError."""
     try:
         node = client.get(f"/nodes/{host}")["ID"]
-        _connect(manager, node).close()
+        _connect_agent(manager, node).close()
     except (ApiError, OSError) as error:
         reason = getattr(error, "reason", error)
         raise ClientError(f"cannot build on host {host}: {reason}\nChoose another builder, or none.") from None
 
     class Copier(socketserver.BaseRequestHandler):
         def handle(self) -> None:
-            with contextlib.suppress(OSError), _connect(manager, node) as remote:
-                sending = threading.Thread(target=_copy, args=(self.request, remote), daemon=True)
+            with contextlib.suppress(OSError), _connect_agent(manager, node) as remote:
+                sending = threading.Thread(target=_copy_stream, args=(self.request, remote), daemon=True)
                 sending.start()
-                _copy(remote, self.request)
+                _copy_stream(remote, self.request)
                 sending.join()
 
     # A socket's path is short, and the usual folder for temporary files may not be.
@@ -78,7 +78,9 @@ def socket_of_host(client: Client, manager: str, host: str) -> Iterator[str]:
 
 
 def copy_to_manager(client: Client, host: str, reference: str, timeout: float) -> None:
-    """A task looks for its image on the managers, then in the registry, and only then on the workers. So this only
-    saves time, and may fail."""
+    """Copy an image from its build host to the manager.
+
+    A task looks for its image on the managers, then in the registry, and only then on the workers. So this only saves
+    time, and may fail."""
     with contextlib.suppress(ClientError):
-        list(image_copies.push(client, reference, host, [client.get("/info")["Swarm"]["NodeID"]], timeout))
+        list(image_copies.push_image(client, reference, host, [client.get("/info")["Swarm"]["NodeID"]], timeout))

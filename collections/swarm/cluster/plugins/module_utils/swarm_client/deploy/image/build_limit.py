@@ -18,17 +18,17 @@ BUILDKIT_OBEYS_FROM = 23
 ELSEWHERE = "--builder local (builder: local in Ansible)"
 
 
-def limited(builder: Builder, client: Client, node: Json, warnings: list[str]) -> Builder:
-    """`builder`, whose engine is that of `node`, within the limit. A build that fails for lack of memory says so."""
+def limit_builder(builder: Builder, client: Client, node: Json, warnings: list[str]) -> Builder:
+    """Return a builder that runs within the limit of `node`. A build that runs out of memory reports that."""
     if not node:  # the user's machine builds, or none does
         return builder
     size, path = labels_of(node).get(MEMORY_LABEL, ""), f"/swarm-agent/v1/nodes/{node['ID']}/builds/limit"
 
-    def build(digest: str, arguments: list[str]) -> str | None:
+    def build_image(digest: str, arguments: list[str]) -> str | None:
         if arguments[0] != "build" or size == UNLIMITED:
             return builder(digest, arguments)
-        before = _apply(client, path, size)
-        if (warning := _warning(node, before)) and warning not in warnings:
+        before = _apply_limit(client, path, size)
+        if (warning := _describe_missing_limit(node, before)) and warning not in warnings:
             warnings.append(warning)
         if "Problem" in before:
             return builder(digest, arguments)
@@ -39,13 +39,13 @@ def limited(builder: Builder, client: Client, node: Json, warnings: list[str]) -
             with contextlib.suppress(ClientError):  # the build's error matters
                 after = client.get(path)
             if after["Shortages"] > before["Shortages"]:
-                raise BuildFailed(f"{error}\n{_shortage(node, after['Memory'])}", error.output) from None
+                raise BuildFailed(f"{error}\n{_describe_shortage(node, after['Memory'])}", error.output) from None
             raise
 
-    return build
+    return build_image
 
 
-def _apply(client: Client, path: str, size: str) -> Json:
+def _apply_limit(client: Client, path: str, size: str) -> Json:
     try:
         return dict(client.post(path, {"Memory": size}))
     except ApiError as error:
@@ -54,9 +54,9 @@ def _apply(client: Client, path: str, size: str) -> Json:
         return {"Problem": "its agent or the manager's is older than 0.7"}
 
 
-def _warning(node: Json, answer: Json) -> str:
+def _describe_missing_limit(node: Json, answer: Json) -> str:
     host, version = read(node, "Description.Hostname"), read(node, "Description.Engine.EngineVersion") or ""
-    risk = f"A build can starve its tasks; {ELSEWHERE} avoids that."
+    risk = f"A build can starve the host's tasks; {ELSEWHERE} avoids that."
     if "Problem" in answer:
         return f"builds on {host} have no limit: {answer['Problem']}. {risk}"
     major = re.match(r"\d+", version)
@@ -65,9 +65,13 @@ def _warning(node: Json, answer: Json) -> str:
     return ""
 
 
-def _shortage(node: Json, memory: int) -> str:
+def _describe_shortage(node: Json, memory: int) -> str:
     host = read(node, "Description.Hostname")
-    origin = f"its label {MEMORY_LABEL}" if MEMORY_LABEL in labels_of(node) else "what it could spare"
+    origin = (
+        f"set by its label {MEMORY_LABEL}"
+        if MEMORY_LABEL in labels_of(node)
+        else "the memory that the host has available for builds"
+    )
     return (
         f"The builds on {host} have reached their memory limit of {memory // 2**20} MiB, which is {origin}. Build with "
         f"{ELSEWHERE}, or allow more with {Action.DOCKER(f'node update --label-add {MEMORY_LABEL}=SIZE {host}')}."

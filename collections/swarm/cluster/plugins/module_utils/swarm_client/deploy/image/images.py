@@ -26,7 +26,7 @@ from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...resources.service_values import image_name
 from ..desired import LOCAL, Desired, Options, Recipe
-from ..state import folder_images, repository_of
+from ..state import list_folder_images, name_repository
 from .build_host import copy_to_manager
 
 Builder = Callable[[str, list[str]], "str | None"]
@@ -48,28 +48,30 @@ class BuildFailed(ClientError):
         self.output = output
 
 
-def for_each(ask: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
+def query_each(ask: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
     """Ask about several images at once, because each question is a round trip. sshd allows ten sessions."""
     listed = sorted(names)
     with ThreadPoolExecutor(5) as pool:
         return dict(zip(listed, pool.map(ask, listed), strict=True))
 
 
-def images_in(services: Iterable[Json], *keys: str) -> set[str]:
-    """The images and the content in these specs of the services."""
+def collect_images(services: Iterable[Json], *keys: str) -> set[str]:
+    """Return the images and the content in these specs of the services."""
     specs = [service.get(key) for service in services for key in keys]
-    names = [read(spec, IMAGE) for spec in specs] + [image for spec in specs for image in folder_images(spec)]
+    names = [read(spec, IMAGE) for spec in specs] + [image for spec in specs for image in list_folder_images(spec)]
     return set(filter(None, names))
 
 
-def image_ids(services: Iterable[Json], *keys: str) -> set[str]:
-    """The ids of `images_in`."""
-    return {name.partition("@")[2] for name in images_in(services, *keys)} - {""}
+def collect_image_ids(services: Iterable[Json], *keys: str) -> set[str]:
+    """Return the ids of the images that `collect_images` finds."""
+    return {name.partition("@")[2] for name in collect_images(services, *keys)} - {""}
 
 
-def reference_to(own: str, declared: str, image: str, present: str, options: Options) -> str:
-    """What a service calls the build with this id. `own` is the build's tag, and `present` what the service has now.
-    The same image from another builder replaces no task."""
+def choose_reference(own: str, declared: str, image: str, present: str, options: Options) -> str:
+    """Return a service's reference to the build with this id.
+
+    `own` is the build's tag, and `present` the current reference. The same image from another builder replaces no
+    task."""
     name, _at, pinned = present.partition("@")
     if pinned == image and (name == image_name(declared) or name.startswith(f"{own.rpartition(':')[0]}:")):
         return present
@@ -77,7 +79,7 @@ def reference_to(own: str, declared: str, image: str, present: str, options: Opt
 
 
 def build_command(recipe: Recipe, tags: Iterable[str], pull_bases: bool) -> list[str]:
-    """The docker CLI's arguments."""
+    """Return the docker CLI's arguments."""
     pull = ["--pull"] if pull_bases and not recipe["bases"] else []  # no registry has our bases
     return ["build", *(f"--tag={tag}" for tag in tags), "--force-rm", *pull, *recipe["arguments"]]
 
@@ -90,7 +92,7 @@ class BuiltImages:
         self._engine = Client(options.builder_socket) if options.builder_socket else client  # where the builds are
         self._is_local = options.builder == LOCAL
         self._stack = desired.name
-        self._repository = repository_of(desired.name)
+        self._repository = name_repository(desired.name)
         self._options = options
         order = graphlib.TopologicalSorter({digest: it["bases"] for digest, it in desired.builds.items()})
         self._builds = {digest: desired.builds[digest] for digest in order.static_order()}
@@ -99,7 +101,7 @@ class BuiltImages:
         self.found: dict[str, Json] = {}
 
     def look_up(self, in_use: set[str], suits: Callable[[str, Json], bool]) -> None:
-        """Find the builds that exist here. One on another host counts if it is `in_use`, as `images_in` gives it.
+        """Find the builds that exist here. One on another host counts if it is `in_use`, from `collect_images`.
         `suits` tells whether an image can serve as the build with a digest."""
         forced: set[str] = set()
         for digest, build in self._builds.items():
@@ -109,7 +111,9 @@ class BuiltImages:
                 or forced.intersection(build["bases"])
             ):
                 forced.add(digest)
-        answers = for_each(lambda digest: self._find(digest, in_use), self._builds.keys() - forced - self.found.keys())
+        answers = query_each(
+            lambda digest: self._find_build(digest, in_use), self._builds.keys() - forced - self.found.keys()
+        )
         self.found |= {digest: image for digest, image in answers.items() if image and suits(digest, image)}
         for digest, build in reversed(self._builds.items()):
             for base in build["bases"] if digest not in self.found and not self._is_local else ():
@@ -134,7 +138,7 @@ class BuiltImages:
         self.found = {digest: {"Id": image} for digest, image in ids.items() if digest not in needed}
         return lost
 
-    def _inspect(self, name: str) -> Json | None:
+    def _inspect_image(self, name: str) -> Json | None:
         try:
             return dict(self._engine.get(f"/images/{name}/json"))
         except (ApiError, Unreachable) as error:
@@ -142,9 +146,9 @@ class BuiltImages:
                 return None
             raise
 
-    def _find(self, digest: str, in_use: set[str]) -> Json | None:
+    def _find_build(self, digest: str, in_use: set[str]) -> Json | None:
         name = f"{self._repository}:{digest}"
-        image, running = self._inspect(name), sorted(it for it in in_use if it.startswith(f"{name}@"))
+        image, running = self._inspect_image(name), sorted(it for it in in_use if it.startswith(f"{name}@"))
         if image and (not running or f"{name}@{image['Id']}" in running):
             return image
         for reference in running:  # a host's copy may be of an earlier build, or have the id of another image store
@@ -159,39 +163,41 @@ class BuiltImages:
         """Build the missing images, each after its bases, and give all local ones their names. The note about the last
         build may still be under way; see `await_note`."""
         if self.found:
-            self.note()  # an old build that is wanted again must stay
+            self.report_builds()  # an old build that is wanted again must stay
         for digest in self._builds:
             if digest in self.found:
-                if self._name(digest):
-                    self.note()
+                if self._name_build(digest):
+                    self.report_builds()
                 continue
             # A forced build takes the tag. Without another one, a prune would delete what a rollback needs.
-            if displaced := self._inspect(f"{self._repository}:{digest}"):
-                self._tag(displaced, f"{self._repository}:{displaced['Id'][-12:]}")
-            self._run(builder, digest)
+            if displaced := self._inspect_image(f"{self._repository}:{digest}"):
+                self._tag_image(displaced, f"{self._repository}:{displaced['Id'][-12:]}")
+            self._run_build(builder, digest)
             if self._options.builder_socket:
                 reference = f"{self._repository}:{digest}@{self.found[digest]['Id']}"
                 with explain_wait(tell, f"Copying the image from {self._options.builder} to the manager."):
                     copy_to_manager(self._client, self._options.builder, reference, self._options.timeout)
 
-    def _name(self, digest: str) -> bool:
+    def _name_build(self, digest: str) -> bool:
         """Give a build its declared names. Returns whether it lacked one."""
         image = self.found[digest]
         names = map(image_name, self._builds[digest]["tags"] if "RepoTags" in image and not self._is_local else ())
         lacking = [name for name in names if name not in image["RepoTags"]]
         for name in lacking:
-            self._former[name] = self._inspect(name)
-            self._tag(image, name)
+            self._former[name] = self._inspect_image(name)
+            self._tag_image(image, name)
         return bool(lacking)
 
-    def _run(self, builder: Builder, digest: str) -> None:
-        """Only its output tells which unnamed images the classic builder has made. A failed build leaves cache too."""
+    def _run_build(self, builder: Builder, digest: str) -> None:
+        """Run a build, and report it to the agent.
+
+        Only its output tells which unnamed images the classic builder has made. A failed build leaves cache too."""
         self.await_note()
         began, output = time.monotonic(), ""
         try:
-            output = builder(digest, self._command(digest)) or ""
+            output = builder(digest, self._make_command(digest)) or ""
             self.found[digest] = self._engine.get(f"/images/{self._repository}:{digest}/json")
-            self._name(digest)  # before the note, because each note makes the engine list all its images
+            self._name_build(digest)  # before the note, because each note makes the engine list all its images
         except BuildFailed as error:
             output = error.output
             raise
@@ -202,11 +208,11 @@ class BuiltImages:
                 Result=self.found.get(digest, {}).get("Id", ""),
             )
 
-    def _command(self, digest: str) -> list[str]:
+    def _make_command(self, digest: str) -> list[str]:
         build, tag = self._builds[digest], f"{self._repository}:{digest}"
         return ["import", "-", tag] if build["folder"] else build_command(build, [tag], self._options.pull_bases)
 
-    def _tag(self, image: Json, name: str) -> None:
+    def _tag_image(self, image: Json, name: str) -> None:
         repository, _colon, tag = name.rpartition(":")
         self._engine.post(f"/images/{image['Id']}/tag", repo=repository, tag=tag)
 
@@ -215,7 +221,7 @@ class BuiltImages:
         for name in {image_name(name) for digest in digests for name in self._builds[digest]["tags"]} & {*self._former}:
             self._engine.delete(f"/images/{name}", force=True)
             if former := self._former[name]:
-                self._tag(former, name)
+                self._tag_image(former, name)
 
     def discard(self, digests: Iterable[str], in_use: set[str]) -> None:
         """Make the next run build these again, unless a service still has them."""
@@ -224,7 +230,7 @@ class BuiltImages:
         ):
             self._engine.delete(f"/images/{self._repository}:{digest}", force=True)
 
-    def note(self, **more: object) -> None:
+    def report_builds(self, **more: object) -> None:
         """Tell the agent which builds are current. It removes the earlier ones when nothing needs them."""
         self._begin_note(**more)
         self.await_note()
@@ -255,8 +261,8 @@ def list_image_hosts(client: Client, image: str) -> list[Json]:
     return list(client.get("/swarm-agent/v1/images", name=image))
 
 
-def declared_folders(hosts: list[Json]) -> list[str] | None:
-    """The folders that an image declares with VOLUME; None if no host has the image."""
+def list_declared_folders(hosts: list[Json]) -> list[str] | None:
+    """Return the folders that an image declares with VOLUME; None if no host has the image."""
     found = [host["Volumes"] for host in hosts if "Volumes" in host]
     return sorted({folder for folders in found for folder in folders}) if found else None
 
@@ -269,12 +275,12 @@ def pull_image(client: Client, image: str) -> None:
 
 
 def is_on_a_host(client: Client, image: str) -> bool:
-    """Whether a host has this image, or a spare of it."""
+    """Return whether a host has this image, or a spare copy of it."""
     return any(host.get("ID") or host.get("Spare") for host in client.get("/swarm-agent/v1/images", name=image))
 
 
 def is_available(client: Client, image: str) -> bool:
-    """Whether a host has this image, or its registry. `client` has the registry's credentials, if any."""
+    """Return whether a host has this image, or its registry. `client` has the registry's credentials, if any."""
     if is_on_a_host(client, image):
         return True
     try:

@@ -25,7 +25,7 @@ def find_imageless(client: Client, desired: Desired, state: State) -> frozenset[
         short: read(service["Spec"], IMAGE) or ""
         for short, given in desired.services.items()
         if given.get("replicas") != 0
-        if (service := state.service(short)) and service["ID"] not in running and not desired.steps[short]["build"]
+        if (service := state.find_service(short)) and service["ID"] not in running and not desired.steps[short]["build"]
     }
     if not idle or state.level < LEVEL:
         return frozenset()
@@ -37,16 +37,16 @@ def find_refusals(services: Services, desired: Desired, state: State, plan: Plan
     """Yield a refusal for each service that would wait for its lost image. One that starts no task gets a warning."""
     for short in sorted(state.imageless):
         image = state.images[short].reference
-        if image != read(state.spec(short), IMAGE) or is_available(services.client_for(image), image):
+        if image != read(state.find_spec(short), IMAGE) or is_available(services.client_for(image), image):
             continue
         name = image.partition("@")[0]
         text = (
             f"the image {name} was loaded by hand, and no host has it any more. "
             f"Load it again with {Action.LOAD_IMAGE(name)}, or push it to a registry"
         )
-        spec = plan.services[short].spec if short in plan.services else state.spec(short) or {}
+        spec = plan.services[short].spec if short in plan.services else state.find_spec(short) or {}
         needs_task = read(spec, "Mode.Replicated.Replicas") != 0 and not progress.runs_once({"Spec": spec})
         if needs_task and not desired.stack_file:
-            yield desired.at(short, "Image", text)
+            yield desired.prefix_place(short, "Image", text)
         else:
-            plan.warnings.append(desired.at(short, "Image", text))
+            plan.warnings.append(desired.prefix_place(short, "Image", text))

@@ -16,10 +16,14 @@ from ..state import LEVEL, State
 def await_spares(
     client: Client, state: State, timeout: float, built: Collection[str] = (), tell: Tell = tell_nobody
 ) -> list[str]:
-    """Returns a warning for each reason why there can be no second copy now. `built`: the ids of this run's builds.
+    """Wait for the spare copies, and return warnings about impossible ones. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""
     if state.level < LEVEL:
-        return ["built images may be on one host only; upgrade all hosts, and two will keep each"] if built else []
+        return (
+            ["built images may be on one host only; upgrade all hosts, so that two hosts keep each image"]
+            if built
+            else []
+        )
 
     @cache
     def has_one_host() -> bool:
@@ -32,31 +36,34 @@ def await_spares(
 
     images = image_copies.await_copies(client, min(timeout, PATIENCE), is_busy, stack=state.stack)
     if busy := list(filter(is_busy, images)):
-        tell(f"The services run. Waiting until the hosts have spare copies of {_names(busy)}.")
+        tell(f"The services run. Waiting until the hosts have spare copies of {_format_images(busy)}.")
         images = image_copies.await_copies(client, timeout - PATIENCE, is_busy, stack=state.stack)
     if busy := list(filter(is_busy, images)):
         raise ClientError(
-            f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_names(busy)} "
-            f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster goes on; see `swarm image copies`."
+            f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_format_images(busy)} "
+            f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster continues to copy; "
+            f"see `swarm image copies`."
         )
     unexposed = [image for image in images if image["State"] != "exposed"]
     if unexposed != images and has_one_host():  # a single server has the only copy of everything
-        return warnings_of(unexposed)
-    return warnings_of(images)
+        return warn_of_missing_copies(unexposed)
+    return warn_of_missing_copies(images)
 
 
-def warnings_of(images: list[Json]) -> list[str]:
-    """An image that only a rollback lacks is reported by that rollback."""
+def warn_of_missing_copies(images: list[Json]) -> list[str]:
+    """Return warnings about images without two copies. A rollback reports the images that only it needs."""
     groups: dict[tuple[str, str], list[Json]] = {}
     for image in images:
         if image["State"] == "exposed" or (image["State"] == "missing" and image["Services"]):
             hosts = image["Hosts"]
-            who = "no two hosts keep a spare of" if hosts[1:] else f"only {hosts[0]} has" if hosts else "no host has"
+            who = (
+                "no two hosts keep a spare copy of" if hosts[1:] else f"only {hosts[0]} has" if hosts else "no host has"
+            )
             groups.setdefault((who, image["Reason"]), []).append(image)
-    return [f"{who} {_names(group)}: {reason}" for (who, reason), group in groups.items()]
+    return [f"{who} {_format_images(group)}: {reason}" for (who, reason), group in groups.items()]
 
 
-def _names(images: list[Json]) -> str:
+def _format_images(images: list[Json]) -> str:
     names = sorted({image["Reference"].partition("@")[0] for image in images})
     more = f" and {len(names) - 3} more" if names[3:] else ""
     return f"the image{'s' if names[1:] else ''} {', '.join(names[:3])}{more}"

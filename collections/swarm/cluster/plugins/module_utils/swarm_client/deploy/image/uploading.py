@@ -15,8 +15,8 @@ NEEDS_ALL = "the manager needs all layers"
 """Begins the error if the cluster cannot supply the layers that an upload has left out."""
 
 
-def layers_present(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
-    """How many of an image's layers the cluster has, counted from the lowest. Raises ClientError."""
+def count_present_layers(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
+    """Return how many of an image's layers the cluster has, counted from the lowest. Raises ClientError."""
     try:
         return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
     except ApiError as error:
@@ -25,7 +25,7 @@ def layers_present(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
         raise
 
 
-def upload(manager: str, stack: str, digest: str, file: IO[bytes]) -> None:
+def upload_image(manager: str, stack: str, digest: str, file: IO[bytes]) -> None:
     """Send a file as this build of the stack. `manager`: the path of the agent's socket. Raises ClientError."""
     headers = {"Content-Length": str(file.seek(0, os.SEEK_END))}
     file.seek(0)

@@ -13,10 +13,10 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.service_values import mode_of
 from ..changes import Plan
-from ..data.storage import former_host, named_host
+from ..data.storage import find_named_host, read_fixed_host
 from ..desired import Desired
 from ..image import platforms
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 HOST_NETWORK = "the host's network"
 
@@ -48,7 +48,7 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
     groups = _group_services(desired)
     for group in (group for group in groups if not pinned.keys().isdisjoint(group)):
         present = {
-            short: pinned[short] or _find_current_host(state.service(short), state)
+            short: pinned[short] or _find_current_host(state.find_service(short), state)
             for short in group
             if short in pinned
         }
@@ -61,7 +61,9 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
                 "move the data to one host with `swarm volume move`, or choose the host with "
                 "deploy.placement.constraints"
             )
-            plan.refusals.append(desired.at(short, "Mounts", f"the service needs one host: {reasons}; {advice}"))
+            plan.refusals.append(
+                desired.prefix_place(short, "Mounts", f"the service needs one host: {reasons}; {advice}")
+            )
     home = next(filter(None, hosts.values()), "") or _choose_default_host(state.nodes, state)
     if hosts and state.manager and not home:
         plan.refusals.append("no node is active and ready, so there is no host for the stack's data")
@@ -74,11 +76,11 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
 
 
 def _list_mount_sources(spec: Json | None) -> list[str]:
-    return [mount["Source"] for mount in mounts_in(spec) if mount.get("Source", "/") != "/"]
+    return [mount["Source"] for mount in list_mounts(spec) if mount.get("Source", "/") != "/"]
 
 
 def _has_new_mounts(short: str, desired: Desired, state: State) -> bool:
-    return not set(desired.steps[short]["local"]) <= {*_list_mount_sources(state.spec(short)), HOST_NETWORK}
+    return not set(desired.steps[short]["local"]) <= {*_list_mount_sources(state.find_spec(short)), HOST_NETWORK}
 
 
 def _find_required_hosts(
@@ -90,7 +92,7 @@ def _find_required_hosts(
     for short in group:
         if pinned.get(short):
             yield pinned[short], f"the volume of {short}"
-        if host := named_host(desired.services[short]["placement"]["constraints"]):
+        if host := find_named_host(desired.services[short]["placement"]["constraints"]):
             yield host, short
     for name, service in state.services.items():  # also one that has left the files, as after a rename
         if (used := _find_shared_resources(local, _list_mount_sources(service["Spec"]))) and (
@@ -103,7 +105,7 @@ def _find_required_hosts(
         used = _find_shared_resources(
             [it for it in local if not _find_shared_resources([it], in_use)], _list_mount_sources(service["Spec"])
         )
-        if used and (host := former_host(service["Spec"])) in known:
+        if used and (host := read_fixed_host(service["Spec"])) in known:
             yield host, f"{used[0]} of {name}"
     for name in local:
         if len(having := [it["Hostname"] for it in state.volume_hosts.get(name, []) if "Volume" in it]) == 1:
@@ -114,7 +116,7 @@ def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, st
     """Yield a warning if two services that share a host resource may run on different hosts.
 
     storage.py warns about the volumes that can be managed."""
-    where = {it: hosts.get(it) or named_host(desired.services[it]["placement"]["constraints"]) for it in group}
+    where = {it: hosts.get(it) or find_named_host(desired.services[it]["placement"]["constraints"]) for it in group}
     single = [short for short in group if not desired.services[short]["mode"].startswith("global")]
     for position, short in enumerate(single):
         step = desired.steps[short]
@@ -128,24 +130,24 @@ def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, st
                     f"the service shares {both[0]} with {other} only on the same host; give both services the same "
                     "node.hostname constraint"
                 )
-                yield desired.at(short, "Placement", text)
+                yield desired.prefix_place(short, "Placement", text)
                 break
 
 
 def _find_current_host(service: Json | None, state: State) -> str:
     if service is None or mode_of(service["Spec"]).startswith("global"):
         return ""
-    tasks = [task for task in state.tasks_of(service) if task.get("NodeID")]
+    tasks = [task for task in state.list_tasks(service) if task.get("NodeID")]
     tasks.sort(key=lambda task: (task["Status"]["State"] == "running", task["Version"]["Index"]))
     names = {node["ID"]: str(read(node, "Description.Hostname")) for node in state.nodes}
-    return former_host(service["Spec"]) or (names.get(tasks[-1]["NodeID"], "") if tasks else "")
+    return read_fixed_host(service["Spec"]) or (names.get(tasks[-1]["NodeID"], "") if tasks else "")
 
 
 def _choose_suitable_host(home: str, group: list[str], desired: Desired, state: State) -> str:
     """Return `home`, unless only other hosts can run the group's images."""
     nodes = state.nodes
     for short in group:
-        nodes = platforms.able(nodes, short, desired, state)
+        nodes = platforms.select_service_nodes(nodes, short, desired, state)
     is_suited = any(read(node, "Description.Hostname") == home for node in nodes)
     return home if is_suited else _choose_default_host(nodes, state) or home
 

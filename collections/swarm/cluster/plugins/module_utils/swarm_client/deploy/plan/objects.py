@@ -12,7 +12,7 @@ from ...resources.stack import KINDS, NAMESPACE
 from ..changes import CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
 from ..data.project_folders import is_data
 from ..desired import ALLOW_EMPTY, EMPTY, Desired, Options
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 Names = dict[str, dict[str, str]]
 """For "secrets" and "configs": the name in the cluster of each key in the file."""
@@ -30,19 +30,19 @@ def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -
         _require_externals(desired, state, plan)
     for short, given in desired.services.items():
         for mount in (it for it in given["mounts"] if it["type"] == "volume" and "labels" in it and not is_data(it)):
-            if problem := _describe_ignored_setting(mount, state.spec(short), state):
-                plan.warnings.append(desired.at(short, "Mounts", problem))
+            if problem := _describe_ignored_setting(mount, state.find_spec(short), state):
+                plan.warnings.append(desired.prefix_place(short, "Mounts", problem))
     return {
-        f"{kind}s": {key: _plan_blob(kind, key, desired, state, options, plan) for key in desired.blobs(kind)}
+        f"{kind}s": {key: _plan_blob(kind, key, desired, state, options, plan) for key in desired.get_blobs(kind)}
         for kind in KINDS
     }
 
 
-def missing_externals(desired: Desired, state: State) -> Iterator[tuple[str, str, str]]:
+def find_missing_externals(desired: Desired, state: State) -> Iterator[tuple[str, str, str]]:
     """Yield the place, kind and name of each external network, secret and config that the cluster has not shown."""
     for kind in ("network", *KINDS):
         entries, found = (
-            (desired.networks, state.networks) if kind == "network" else (desired.blobs(kind), state.blobs[kind])
+            (desired.networks, state.networks) if kind == "network" else (desired.get_blobs(kind), state.blobs[kind])
         )
         mounted = {it.get("key") for given in desired.services.values() for it in given.get(f"{kind}s") or ()}
         for key, entry in entries.items():
@@ -59,14 +59,14 @@ def describe_missing(place: str, kind: str, name: str) -> str:
 
 
 def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
-    plan.refusals += [describe_missing(*entry) for entry in missing_externals(desired, state)]
+    plan.refusals += [describe_missing(*entry) for entry in find_missing_externals(desired, state)]
     managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
     for short, step in () if desired.stack_file else desired.steps.items():  # Docker creates a missing volume
         for name in sorted(state.volume_hosts.keys() & set(step["external"]) - managed):
             if not any("Volume" in host for host in state.volume_hosts[name]):
                 silent = "".join(f" Cannot ask {it['Hostname']}: {it['Error']}." for it in state.volume_hosts[name])
                 text = f"volume {name} {_MISSING} `swarm docker volume create {name}`.{silent}"
-                plan.refusals.append(desired.at(short, "Mounts", text))
+                plan.refusals.append(desired.prefix_place(short, "Mounts", text))
 
 
 def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan: Plan) -> None:
@@ -107,7 +107,7 @@ def _describe_ignored_setting(mount: Json, current: Json | None, state: State) -
             f"volume {name} exists on {', '.join(hosts)} with another driver or other options, and tasks there use it "
             f"as it is. Give it another name, or remove it on those hosts."
         )
-    before = [read(it, "VolumeOptions.Labels") for it in mounts_in(current) if it.get("Source") == name]
+    before = [read(it, "VolumeOptions.Labels") for it in list_mounts(current) if it.get("Source") == name]
     return f"volume {name} exists, so it keeps its old labels" if before and mount["labels"] not in before else ""
 
 
@@ -116,7 +116,7 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
 
     Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, … Stacks that give the same name
     share the numbers, but each project has its own versions."""
-    entry = desired.blobs(kind)[key]
+    entry = desired.get_blobs(kind)[key]
     if entry["external"]:
         return str(entry["name"])
     data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
@@ -203,7 +203,7 @@ def _was_mounted(secret: str, state: State) -> bool:
 
 def _review_env_files(desired: Desired, state: State, plan: Plan) -> None:
     for short, step in desired.steps.items():
-        spec = state.spec(short) or read(state.departed.get(state.full(short)), "Spec")
+        spec = state.find_spec(short) or read(state.departed.get(state.to_full_name(short)), "Spec")
         deployed = {it.partition("=")[0] for it in read(spec, "TaskTemplate.ContainerSpec.Env") or []}
         lost = ", ".join(sorted(deployed - set(desired.services[short].get("env") or ())))
         for text in step.get("blank_env_files", ()) if lost else ():

@@ -11,7 +11,14 @@ from ...resources.patch import labels_of, read
 from ...resources.service import IMAGE
 from ...resources.service_values import mode_of
 from ...resources.stack import password_warnings
-from ...resources.stack_successors import PRUNE, hands_over, inherited_data, is_in_the_way, second_writer, shares_data
+from ...resources.stack_successors import (
+    PRUNE,
+    describe_second_writer,
+    find_inherited_data,
+    frees_claim,
+    is_in_the_way,
+    shares_data,
+)
 from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
 from ..changes import BuildImage, DeclareService, Plan, Remove
@@ -19,7 +26,7 @@ from ..checks import ownership
 from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
 from ..data.kept_folders import Folders
 from ..desired import ALLOW_EMPTY, Desired, Options
-from ..state import LEVEL, Image, State, mounts_in
+from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts
 from .objects import plan_objects, plan_removals
@@ -32,63 +39,63 @@ _ONCE = 'Write restart: "no" if it should run once'
 def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     """Return the changes that take the cluster from `state` to `desired`."""
     plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
-    plan.refusals += backup_plans.stack_file_refusals(desired) if desired.stack_file else []
-    plan.warnings += [*guards.losses(plan), *guards.of_older_agents(state, plan)]
-    plan.warnings += public_ports.open_databases(desired, state, plan)
+    plan.refusals += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
+    plan.warnings += [*guards.warn_of_lost_guards(plan), *guards.warn_of_older_agents(state, plan)]
+    plan.warnings += public_ports.warn_of_open_databases(desired, state, plan)
     if options.drop_writes:
-        plan.warnings += writes.losses(state, plan)
+        plan.warnings += writes.describe_losses(state, plan)
     else:
-        plan.refusals += writes.refusals(state, plan)
+        plan.refusals += writes.find_refusals(state, plan)
     return plan
 
 
 def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     plan = Plan(unread=[short for short, image in state.images.items() if image.is_unread])
-    known = set(map(desired.full, (*desired.services, *desired.inactive)))
+    known = set(map(desired.to_full_name, (*desired.services, *desired.inactive)))
     orphans = {name: service for name, service in state.services.items() if name not in known}
     missing = {digest: build for digest, build in desired.builds.items() if digest not in state.built}
     plan.changes += [BuildImage(digest, it["tags"], it["folder"], "taken" in it) for digest, it in missing.items()]
     ownership.review_ownership(desired, state, options, plan)
     _review_builds(desired, state, options, plan)
     _review_strays(desired, state, plan)
-    project_folders.review(desired, state, plan)
-    merges.review(desired, state, options, plan)
+    project_folders.review_folders(desired, state, plan)
+    merges.review_merges(desired, state, options, plan)
     names = plan_objects(desired, state, options, plan)
     declared = {}
     for short, given in _plan_storage(desired, state, set() if options.prune else set(orphans), plan).items():
-        given["mounts"] = [merges.completed(short, mount, desired, state, options) for mount in given["mounts"]]
+        given["mounts"] = [merges.complete_mount(short, mount, desired, state, options) for mount in given["mounts"]]
         if _keeps_its_mode(short, desired, state, plan) and (
             change := plan_service(short, given, names, desired, state)
         ):
             declared[short] = change
-            plan.warnings += password_warnings(change.name, state.spec(short), change.spec)
-            plan.warnings += backup_plans.warn_of_lower_keep(state.spec(short), change.spec, state.level)
-    needs = merges.after_donors(desired, state)
+            plan.warnings += password_warnings(change.name, state.find_spec(short), change.spec)
+            plan.warnings += backup_plans.warn_of_lower_keep(state.find_spec(short), change.spec, state.level)
+    needs = merges.add_donor_waits(desired, state)
     backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
-    plan.needs = start_order(needs, declared)
+    plan.needs = order_services(needs, declared)
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
-    route_moves.review(needs, state, plan)
+    route_moves.review_route_moves(needs, state, plan)
     backup_plans.add_backups(backups, plan)
-    gaps.review(desired, state, options, plan)
+    gaps.review_gaps(desired, state, options, plan)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
     _explain_restarts(desired, state, plan)
-    plan.notes += public_ports.openings(state, plan)
+    plan.notes += public_ports.describe_opened_ports(state, plan)
     if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
         plan.warnings.append("all services see the aliases under links until all hosts are upgraded")
     return plan
 
 
-def labels_above_level(desired: Desired, state: State, plan: Plan) -> list[str]:
+def check_label_levels(desired: Desired, state: State, plan: Plan) -> list[str]:
     """Return a refusal for each new label above the cluster's feature level. Old agents might store and ignore it."""
     refusals = []
     for short, change in plan.services.items() if state.manager else ():
-        present = labels_of(state.spec(short) or {})
+        present = labels_of(state.find_spec(short) or {})
         for name, value in labels_of(change.spec).items():
             label = TABLE.find(name, Place.SERVICE)
-            if label and present.get(name) != value and label.level_for(value) > max(state.level, 1):
-                text = f"the label {name} needs feature level {label.level_for(value)}; upgrade all hosts first"
-                refusals.append(desired.at(short, "Labels", text))
+            if label and present.get(name) != value and label.find_level(value) > max(state.level, 1):
+                text = f"the label {name} needs feature level {label.find_level(value)}; upgrade all hosts first"
+                refusals.append(desired.prefix_place(short, "Labels", text))
     return refusals
 
 
@@ -97,12 +104,12 @@ def _review_builds(desired: Desired, state: State, options: Options, plan: Plan)
     for short, step in desired.steps.items():
         if not step["build"]:
             continue
-        deployed, reference = read(state.spec(short), IMAGE), state.images[short].reference
+        deployed, reference = read(state.find_spec(short), IMAGE), state.images[short].reference
         for text in desired.builds[step["build"]].get("placeholders", ()):
             if deployed and deployed != reference and not options.allow_empty:
-                plan.refusals.append(desired.at(short, "", f"{text}, or deploy with {ALLOW_EMPTY}"))
+                plan.refusals.append(desired.prefix_place(short, "", f"{text}, or deploy with {ALLOW_EMPTY}"))
             else:
-                plan.warnings.append(desired.at(short, "", text))
+                plan.warnings.append(desired.prefix_place(short, "", text))
 
 
 def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
@@ -111,22 +118,22 @@ def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
     A service that already mounts this host path may have data there, so it keeps the path with a warning."""
     for stray in desired.strays:
         short, source, relative = stray["service"], stray["source"], stray["relative"]
-        spec = state.spec(short) or read(state.departed.get(desired.full(short)), "Spec")
+        spec = state.find_spec(short) or read(state.departed.get(desired.to_full_name(short)), "Spec")
         fact = f"{stray['place']}: $PWD gives {source}, which is outside the project's folder"
         advice = f"To send this machine's files, write {relative}. For a path on the hosts, write it without $PWD."
-        if any((mount.get("Type"), mount.get("Source")) == ("bind", source) for mount in mounts_in(spec)):
+        if any((mount.get("Type"), mount.get("Source")) == ("bind", source) for mount in list_mounts(spec)):
             plan.warnings.append(f"{fact}. The service keeps that path on the hosts, and no file is sent. {advice}")
         else:
             plan.refusals.append(f"{fact}, so it would be a path on the hosts, without your files. {advice}")
 
 
 def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> bool:
-    name, current, wanted = desired.full(short), state.spec(short), desired.services[short]["mode"]
+    name, current, wanted = desired.to_full_name(short), state.find_spec(short), desired.services[short]["mode"]
     if current is None or mode_of(current) == wanted:
         return True
     text = f"service {name} is {mode_of(current)} and cannot become {wanted}"
     advice = f"Remove it first with `swarm down {short}`, which ends its tasks."
-    plan.refusals.append(desired.at(short, "Mode", f"{text}. {advice}"))
+    plan.refusals.append(desired.prefix_place(short, "Mode", f"{text}. {advice}"))
     return False
 
 
@@ -134,31 +141,33 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     """Return each service's options with its kept folders, the label for its volumes, and its fixed host."""
     whole = desired.whole or desired  # services that share a volume get one decision, whichever of them are deployed
     users = [
-        storage.User.of(it, whole.full(it), whole.services[it], step, state.spec(it))
+        storage.User.from_service(it, whole.to_full_name(it), whole.services[it], step, state.find_spec(it))
         for it, step in whole.steps.items()
     ]
     owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= volumes.LEVEL else None
     if owners is None and any(user.volumes for user in users):
         plan.warnings.append("volumes are not managed until all hosts are upgraded, so their services stay on one host")
     folders = {
-        short: Folders.of(whole.full(short), given, state.spec(short), state.images.get(short, Image("")).folders)
+        short: Folders.from_service(
+            whole.to_full_name(short), given, state.find_spec(short), state.images.get(short, Image("")).folders
+        )
         for short, given in whole.services.items()
     }
-    users, keeping, warnings = storage.with_folders(users, folders, owners, state.level)
+    users, keeping, warnings = storage.add_kept_folders(users, folders, owners, state.level)
     keeping = {short: it for short, it in keeping.items() if short in desired.services}
-    plan.kept_folders = [entry for it in keeping.values() for entry in it.described()]
-    staying = untouched.union(map(desired.full, (*desired.inactive, *plan.unread)))
+    plan.kept_folders = [entry for it in keeping.values() for entry in it.describe()]
+    staying = untouched.union(map(desired.to_full_name, (*desired.inactive, *plan.unread)))
     mounted = {name for user in users for name in user.names}
-    warnings += kept_folders.left_over(desired.name, state.volumes, mounted, keeping.values(), staying)
-    decision = storage.decide(users, owners).among(desired.services)
+    warnings += kept_folders.warn_of_unused_volumes(desired.name, state.volumes, mounted, keeping.values(), staying)
+    decision = storage.decide_storage(users, owners).select_services(desired.services)
     plan.warnings += [*warnings, *decision.warnings]
-    managed = [user for user in users if decision.manages(user) and user.name in desired.services]
-    specs = {short: spec for short in desired.services if (spec := state.spec(short))}
-    plan.adoptions = storage.adoptions(managed, specs, owners or {})
+    managed = [user for user in users if decision.manages_volumes(user) and user.name in desired.services]
+    specs = {short: spec for short in desired.services if (spec := state.find_spec(short))}
+    plan.adoptions = storage.plan_adoptions(managed, specs, owners or {})
     plan.volumes = {name for user in managed for name in user.names}
 
     found = {
-        short: keeping[short].mounted(desired.name) if short in keeping else dict(it)
+        short: keeping[short].add_mounts(desired.name) if short in keeping else dict(it)
         for short, it in desired.services.items()
     }
     for short, label in decision.labels.items():
@@ -171,13 +180,13 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     return found
 
 
-def start_order(needs: dict[str, dict[str, str]], declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
+def order_services(needs: dict[str, dict[str, str]], declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
     """Return the dependencies of each service, in the order in which the services start.
 
     A service also waits for a service that hands a port or a route over to it. If that would make a cycle, the
     cluster's check names the port."""
     for giver, taker in itertools.permutations(declared.values(), 2):
-        if giver.current and hands_over(giver.current["Spec"], giver.spec, taker.spec):
+        if giver.current and frees_claim(giver.current["Spec"], giver.spec, taker.spec):
             trial = {**needs, taker.short: {**needs[taker.short], giver.short: "healthy"}}
             try:
                 graphlib.TopologicalSorter(trial).prepare()
@@ -198,8 +207,8 @@ def add_services(declared: list[DeclareService], orphans: dict[str, Json], optio
             continue
         plan.warnings.append(f"service {name} is not in the files; {PRUNE} removes it")
         for new in (change for change in declared if change.current is None):
-            if source := inherited_data(orphan["Spec"], new.spec):
-                plan.refusals.append(second_writer(new.name, name, source))
+            if source := find_inherited_data(orphan["Spec"], new.spec):
+                plan.refusals.append(describe_second_writer(new.name, name, source))
     for change in declared:
         plan.changes += [*(it for it in removals if it.successors[:1] == (change.short,)), change]
     plan.changes += [it for it in removals if not it.successors]
@@ -209,14 +218,16 @@ def _explain_restarts(desired: Desired, state: State, plan: Plan) -> None:
     """Add the notes and warnings about services without a restart policy.
 
     Without `restart`, Compose runs a container once, and the cluster runs it again whenever it ends."""
-    unstated = {short: state.service(short) for short, it in desired.services.items() if "restart_config" not in it}
+    unstated = {
+        short: state.find_service(short) for short, it in desired.services.items() if "restart_config" not in it
+    }
     for short, service in unstated.items():
-        if service and any(read(task, "Status.State") == "complete" for task in state.tasks_of(service)):
+        if service and any(read(task, "Status.State") == "complete" for task in state.list_tasks(service)):
             text = (
                 f"the service has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else "
                 "restart: always."
             )
-            plan.warnings.append(desired.at(short, "", text))
+            plan.warnings.append(desired.prefix_place(short, "", text))
     signs = ("publish", "healthcheck")  # of a server
     if new := [it for it, service in unstated.items() if not service and not any(map(desired.services[it].get, signs))]:
         plan.notes.append(f"A service without restart runs again whenever it ends: {', '.join(new)}. {_ONCE}.")

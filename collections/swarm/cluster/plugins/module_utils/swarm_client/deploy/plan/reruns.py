@@ -10,7 +10,7 @@ from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from .. import progress
 from ..desired import Desired
-from ..state import State, mounts_in
+from ..state import State, list_mounts
 
 DATA_LABEL = "swarm.deploy.data"
 
@@ -37,7 +37,7 @@ def gets_other_volume(short: str, desired: Desired, state: State) -> bool:
     """Return whether a service that the job needs is about to mount a volume that it does not have now."""
     needed = list(desired.steps[short]["after"])
     for other in needed:
-        mounted = {mount.get("Source") for mount in mounts_in(state.spec(other))}
+        mounted = {mount.get("Source") for mount in list_mounts(state.find_spec(other))}
         if not mounted.issuperset(desired.steps[other]["volumes"]):
             return True
         needed.extend(desired.steps[other]["after"].keys() - set(needed))

@@ -13,15 +13,15 @@ from ...api.answers import Json
 from ...api.errors import ClientError
 from ...resources import blobs, volumes
 from ...resources.patch import labels_of, read
-from ...resources.stack_successors import PRUNE, same_data
+from ...resources.stack_successors import PRUNE, find_shared_data
 from ..changes import Plan
-from ..data.backup_plans import named_before
+from ..data.backup_plans import list_backup_triggers
 from ..data.project_folders import PATH
 from ..desired import Desired, Step
-from ..state import FILES, State, mounts_in
+from ..state import FILES, State, list_mounts
 
 
-def narrowed(whole: Desired, names: Sequence[str], no_deps: bool = False, prune: bool = False) -> Desired:
+def select_services(whole: Desired, names: Sequence[str], no_deps: bool = False, prune: bool = False) -> Desired:
     """Return the part of a project that these services need; all of it without names. Raises ClientError."""
     named = list(dict.fromkeys(name.replace(".", "-") for name in names))
     if named and prune:
@@ -92,10 +92,10 @@ def _select_used_blobs(whole: Desired, kind: str, services: Iterable[Json]) -> d
         keys.update(entry["key"] for entry in given.get(f"{kind}s") or ())
         for label in blobs.list_naming_labels(kind, given["labels"]):
             keys.update(key.strip() for key in given["labels"][label].split(","))
-    return {key: entry for key, entry in whole.blobs(kind).items() if key in keys}
+    return {key: entry for key, entry in whole.get_blobs(kind).items() if key in keys}
 
 
-def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
+def find_refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     """Return the reasons why the named services cannot be deployed alone. Adds a note about the other services."""
     if desired.whole is None:
         return []
@@ -104,7 +104,7 @@ def refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
     found = []
     if changed := [short for short in plan.services if short not in desired.named]:
         needed = ", ".join(changed)
-        is_new = any(not _has_replicas(state.spec(short)) for short in changed)
+        is_new = any(not _has_replicas(state.find_spec(short)) for short in changed)
         otherwise = "" if is_new else ", or skip dependencies with --no-deps (no_deps in Ansible)"
         found.append(f"the named services depend on {needed}, which would change too. Also name {needed}{otherwise}.")
     for short in (it for it in others if it not in desired.services):
@@ -118,11 +118,11 @@ def _refuse_renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
 
     `start` or a rollback would run the stopped service again, beside the service that has its data now."""
     known = {*whole.services, *whole.inactive}
-    specs = {state.short(name): service["Spec"] for name, service in state.services.items()}
+    specs = {state.to_short_name(name): service["Spec"] for name, service in state.services.items()}
     stopped = {short: spec for short, spec in specs.items() if short not in known and not _has_replicas(spec)}
     for new in (change for change in plan.services.values() if change.current is None):
         for old, spec in stopped.items():
-            if source := same_data(spec, new.spec):
+            if source := find_shared_data(spec, new.spec):
                 yield (
                     f"{new.short} gets {source} from {old}, which is not in the files. Deploy all services, with "
                     f"{PRUNE}."
@@ -135,16 +135,16 @@ def _has_replicas(spec: Json | None) -> bool:
 
 def _explain_ties(other: str, whole: Desired, state: State, plan: Plan) -> Iterator[str]:
     """Yield the reasons why the plan cannot leave this service out."""
-    spec = state.spec(other)
+    spec = state.find_spec(other)
     labels = labels_of(spec or {})
-    new_backups = set(named_before(whole.services[other]["labels"])) - set(named_before(labels))
+    new_backups = set(list_backup_triggers(whole.services[other]["labels"])) - set(list_backup_triggers(labels))
     for short in plan.services:
         if other in whole.steps[short]["after"] and not _has_replicas(spec):
             yield f"the tasks of {short} would wait for {other}, which does not run"
         if short in new_backups:
             yield f"the files ask for a backup of {other} before {short}, but {other} lacks that label so far"
     becoming_managed = plan.volumes - {volume["Name"] for volume in state.volumes}
-    for volume in dict.fromkeys(mount.get("Source", "") for mount in mounts_in(spec)):
+    for volume in dict.fromkeys(mount.get("Source", "") for mount in list_mounts(spec)):
         files = state.volume_files.get(volume)
         if files and (files.changed or files.removed or files.conflicts):
             yield f"{other} also mounts volume {volume}, whose files would change"

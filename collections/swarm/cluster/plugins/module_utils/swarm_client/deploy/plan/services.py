@@ -23,10 +23,10 @@ LINKS_LABEL = "swarm.task.links"
 
 def plan_service(short: str, given: Json, names: Names, desired: Desired, state: State) -> DeclareService | None:
     """Return the change that gives a service these options; None if it needs none."""
-    name, service, current = desired.full(short), state.service(short), state.spec(short)
+    name, service, current = desired.to_full_name(short), state.find_service(short), state.find_spec(short)
     params, present = _resolve_params(short, given, names, state), labels_of(current or {})
     _add_links(short, params, desired, state)
-    repeat = repeat_of(service, state) if service else None
+    repeat = find_repeat_reason(service, state) if service else None
     if reruns.follows_data(_plan_spec(name, params, current, state.images[short]).wanted):
         if label := reruns.make_data_label(current, state):
             params["labels"][reruns.DATA_LABEL] = label
@@ -50,7 +50,7 @@ def plan_service(short: str, given: Json, names: Names, desired: Desired, state:
 def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state: State) -> DeclareService | None:
     """Plan a service with the default monitor period. A service that an older release has deployed gets the longer
     period with its next tasks, so that the default alone changes no service."""
-    current = state.spec(short)
+    current = state.find_spec(short)
     plain = _declare_service(short, params, repeat, state, is_old_job=False)
     if plain is None or progress.choose_monitor({"Spec": plain.spec}) != progress.LONG_MONITOR:
         return plain
@@ -63,14 +63,14 @@ def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state
 
 def plan_stack_service(short: str, names: Names, desired: Desired, state: State) -> DeclareService | None:
     """Return the change for a service of a stack file; None if it needs none."""
-    is_paused = read(state.service(short), "UpdateStatus.State") in PAUSED
+    is_paused = read(state.find_service(short), "UpdateStatus.State") in PAUSED
     params = _resolve_params(short, desired.services[short], names, state)
     return _declare_service(short, params, Repeat.PAUSED if is_paused else None, state, is_old_job=False)
 
 
 def _resolve_params(short: str, given: Json, names: Names, state: State) -> Json:
-    params = _resolve_ids(full_params(state.full(short), given, names), state)
-    if labels_of(state.spec(short) or {}).get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
+    params = _resolve_ids(full_params(state.to_full_name(short), given, names), state)
+    if labels_of(state.find_spec(short) or {}).get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
         params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
     return params
 
@@ -78,7 +78,7 @@ def _resolve_params(short: str, given: Json, names: Names, state: State) -> Json
 def _declare_service(
     short: str, params: Json, repeat: Repeat | None, state: State, is_old_job: bool
 ) -> DeclareService | None:
-    name, service, current = state.full(short), state.service(short), state.spec(short)
+    name, service, current = state.to_full_name(short), state.find_service(short), state.find_spec(short)
     change, login = _plan_spec(name, params, current, state.images[short]), state.images[short].login
     if login and login != labels_of(current or {}).get(LOGIN_LABEL) and (change.changed or not is_old_job):
         change.wanted["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
@@ -112,10 +112,12 @@ def _add_links(short: str, params: Json, desired: Desired, state: State) -> None
     links = [link for step in (desired.whole or desired).steps.values() for link in step["links"].items()]
     aliases = [alias for alias, target in links if target == short]
     if state.level >= LEVEL:
-        joined = read(state.spec(short), "TaskTemplate.Networks") or []
+        joined = read(state.find_spec(short), "TaskTemplate.Networks") or []
         kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
         aliases = [alias for alias in aliases if alias in kept]
-        if own := [f"{alias}={desired.full(it)}" for alias, it in sorted(desired.steps[short]["links"].items())]:
+        if own := [
+            f"{alias}={desired.to_full_name(it)}" for alias, it in sorted(desired.steps[short]["links"].items())
+        ]:
             params["labels"][LINKS_LABEL] = ",".join(filter(None, [params["labels"].get(LINKS_LABEL), *own]))
     for network in (it for it in params["networks"] if it["aliases"]):
         network["aliases"] = [
@@ -138,14 +140,14 @@ def _plan_spec(name: str, params: Json, current: Json | None, image: Image) -> p
     return change
 
 
-def repeat_of(service: Json, state: State) -> Repeat | None:
+def find_repeat_reason(service: Json, state: State) -> Repeat | None:
     """Return why a service needs new tasks even with the same spec."""
     if progress.CRON_LABEL in labels_of(service):
         return None
-    ended = progress.ended_slots(service, state.tasks_of(service))
+    ended = progress.list_ended_slots(service, state.list_tasks(service))
     if set(ended) - {"complete"}:
         return Repeat.FAILED
     # Older agents would roll an update back if its task exits, so there only a clear case counts.
-    if ended and (progress.serves(service) or (state.level >= LEVEL and not progress.runs_once(service))):
+    if ended and (progress.is_server(service) or (state.level >= LEVEL and not progress.runs_once(service))):
         return Repeat.STOPPED
     return Repeat.PAUSED if not ended and read(service, "UpdateStatus.State") in PAUSED else None

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ...resources import repositories
 from ...resources.stack import password_warnings
-from ...resources.stack_successors import inherited_data, is_in_the_way, second_writer, shares_data
+from ...resources.stack_successors import describe_second_writer, find_inherited_data, is_in_the_way, shares_data
 from ..changes import Plan, Remove
 from ..checks import ownership
 from ..desired import Desired, Options
@@ -24,25 +24,27 @@ def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
     ownership.review_objects(desired, state, trespasses, Options())
     plan.warnings += [*trespasses.warnings, *trespasses.refusals]
     # As with Docker, its name alone chooses the stack.
-    if "Source" in options.origin and (mismatch := repositories.mismatch(desired.name, options.origin, state.history)):
+    if "Source" in options.origin and (
+        mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history)
+    ):
         plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.")
     names = plan_objects(desired, state, options, plan)
-    known = set(map(desired.full, desired.services))
+    known = set(map(desired.to_full_name, desired.services))
     orphans = {name: service for name, service in state.services.items() if name not in known}
     for short in desired.services:
         change = plan_stack_service(short, names, desired, state)
-        spec = change.spec if change else state.spec(short) or {}
+        spec = change.spec if change else state.find_spec(short) or {}
         for name, orphan in list(orphans.items()):
             if options.prune and is_in_the_way(orphan["Spec"], spec):
                 has_data = shares_data(orphan["Spec"], orphan["Spec"])  # a later service of the file may get it
                 plan.changes.append(Remove("service", name, orphans.pop(name), (short,), has_data))
-            elif not state.service(short) and (source := inherited_data(orphan["Spec"], spec)):
-                plan.warnings.append(second_writer(desired.full(short), name, source))
+            elif not state.find_service(short) and (source := find_inherited_data(orphan["Spec"], spec)):
+                plan.warnings.append(describe_second_writer(desired.to_full_name(short), name, source))
         if change:
             plan.changes.append(change)
-            plan.warnings += password_warnings(change.name, state.spec(short), spec)
+            plan.warnings += password_warnings(change.name, state.find_spec(short), spec)
     if options.prune:
         plan.changes += [Remove("service", name, orphan) for name, orphan in orphans.items()]
         plan_removals(desired, state, names, options, plan)
-    route_moves.review(None, state, plan)
+    route_moves.review_route_moves(None, state, plan)
     return plan

@@ -43,7 +43,7 @@ class Applier:
         """Return whether this change has been carried out."""
         return any(change is other for other in self._done)
 
-    def apply(self, change: Change) -> None:
+    def apply_change(self, change: Change) -> None:
         """Carry out a change, unless that has happened."""
         if self.has_applied(change):
             return
@@ -70,7 +70,7 @@ class Applier:
                     lambda: self._client.find(f"/{change.kind}s/{change.id}"),
                 )
             case DeclareService():
-                self._declare(change)
+                self._declare_service(change)
             case Remove("service"):
                 self._remove_service(change)
             case Remove():
@@ -97,14 +97,14 @@ class Applier:
         found = self._access.named(f"/{kind}s", spec["Name"])
         return found if found and labels_of(found) == labels_of(spec) else None
 
-    def back_up(self, change: BackUp, tell: Callable[[str], None]) -> None:
+    def make_backup(self, change: BackUp, tell: Callable[[str], None]) -> None:
         """Make a backup, unless that has happened. `tell` gets its steps."""
         if change in self._done:
             return
         if self._backups is None:
             raise ClientError("only a deployment can make backups")
         self._lock.confirm()
-        self._backups.make(change, tell)
+        self._backups.make_backups(change, tell)
         self._done.append(change)
 
     def withdraw_tasks(self, service: Json, withdrawal: Withdrawal) -> None:
@@ -123,11 +123,11 @@ class Applier:
                 scaled = {**spec, "Mode": {"Replicated": {"Replicas": withdrawal.replicas}}}
                 self._client.post(f"{path}/update", scaled, version=version)
 
-    def began(self) -> str:
-        """When the lock was taken, by the cluster's clock."""
+    def read_start_time(self) -> str:
+        """Return when the lock was taken, by the cluster's clock."""
         return str(self._lock.confirm()["CreatedAt"])
 
-    def adopt(self, hosts: dict[str, str]) -> None:
+    def adopt_volumes(self, hosts: dict[str, str]) -> None:
         """Name the hosts that have the data of these volumes."""
         for name, host in hosts.items():
             # If that host is down or lacks the volume, the cluster searches for it, and says what it found.
@@ -135,38 +135,41 @@ class Applier:
                 write_once(partial(self._client.post, f"{volumes.PATH}/{name}/adopt", {"Node": host}))
 
     def _remove_service(self, change: Remove) -> None:
-        """A successor must not become a second writer. Only its host can end a task, so a wait for a lost host would
+        """Remove a service. Raises ClientError if a successor needs its data and its host is down.
+
+        The successor must not become a second writer. Only its host can end a task, so a wait for a lost host would
         leave the stack without either service."""
-        if change.leaves_data and (hosts := self._lost_hosts_of(change.found)):
+        if change.leaves_data and (hosts := self._list_lost_hosts(change.found)):
             raise ClientError(
-                f"{change.name} stays, because it may still write to its data on {', '.join(hosts)}, which is down. "
+                f"{change.name} was not removed, because it may still write to its data on {', '.join(hosts)}, "
+                f"which is down. "
                 f"Deploy again when that host is back or removed from the cluster."
             )
         wait = bool(change.successors) or self._options.wait
         timeout = self._options.timeout + round(read_grace_seconds(change.found["Spec"]["TaskTemplate"]))
         self._services.remove(change.found, wait, timeout, skip_lost=not change.leaves_data)
 
-    def _lost_hosts_of(self, service: Json) -> list[str]:
+    def _list_lost_hosts(self, service: Json) -> list[str]:
         tasks = self._client.get("/tasks", filters={"service": {service["ID"]: True}})
         used = {task.get("NodeID") for task in tasks if task["Status"]["State"] not in ENDED}
         lost = (it for it in self._client.get("/nodes") if it["ID"] in used and read(it, "Status.State") == "down")
         return sorted(read(it, "Description.Hostname") or it["ID"] for it in lost)
 
-    def _send(self, change: DeclareService, service: Json | None, spec: Json) -> None:
+    def _send_spec(self, change: DeclareService, service: Json | None, spec: Json) -> None:
         def has_arrived() -> bool:
             self._lock.confirm()
             return has_taken_spec(service, spec, self._services.find(change.name))
 
         write_once(lambda: self._services.send(service, spec, shares_routes=change.shares_routes), has_arrived)
 
-    def _declare(self, change: DeclareService) -> None:
+    def _declare_service(self, change: DeclareService) -> None:
         spec, service = copy.deepcopy(change.spec), change.current
         for word in ("Secret", "Config"):
             for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
                 entry[f"{word}ID"] = self._ids.get((word.lower(), entry[f"{word}Name"]), entry[f"{word}ID"])
         for left in reversed(range(ATTEMPTS)):
             try:
-                self._send(change, service, spec)
+                self._send_spec(change, service, spec)
             except ApiError as error:
                 if not error.conflict or not left:
                     raise

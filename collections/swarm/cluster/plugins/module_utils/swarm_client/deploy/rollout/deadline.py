@@ -26,6 +26,6 @@ class Deadline:
             self._used[wait] = used + passed
         self._end, self._last = self._end + excused, now
 
-    def is_over(self, now: float) -> bool:
+    def has_expired(self, now: float) -> bool:
         """Return whether the timeout has passed."""
         return now > self._end

@@ -1,4 +1,4 @@
-"""Makes sure of a service's new image while its old tasks still run."""
+"""Checks and pulls a service's new image while its old tasks still run."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
 from ...api.waits import Tell, explain_wait
 from ...resources.patch import read
-from ...resources.registry_logins import registry_of
+from ...resources.registry_logins import parse_registry
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
 from ..changes import BackUp, DeclareService, Plan, Remove
-from ..data.writes import running
+from ..data.writes import list_running_tasks
 from ..desired import Desired, Options
-from ..image.images import images_in, is_on_a_host, pull_image
-from ..image.platforms import mismatch, suited
+from ..image.images import collect_images, is_on_a_host, pull_image
+from ..image.platforms import describe_mismatch, select_suited_nodes
 from ..progress import READY, WAITING, Status
 from ..state import State
-from .rolling import awaited
+from .rolling import list_unmet_dependencies
 
 NEXT = "/swarm-agent/v1/images/next"
 
@@ -36,9 +36,11 @@ class NewImages:
         self._services, self._desired, self._state = services, desired, state
         self._removals = [it for it in plan.changes if isinstance(it, Remove)]
         self._successors = {short for it in self._removals for short in it.successors}
-        self._changes = [it for it in plan.services.values() if self._replaces(it) and state.images[it.short].reference]
+        self._changes = [
+            it for it in plan.services.values() if self._replaces_image(it) and state.images[it.short].reference
+        ]
 
-    def _replaces(self, change: DeclareService) -> bool:
+    def _replaces_image(self, change: DeclareService) -> bool:
         if self._desired.stack_file and not self._stops_a_task(change):  # Docker accepts an image that comes later
             return False
         if change.current is None:
@@ -47,13 +49,13 @@ class NewImages:
 
     def _stops_a_task(self, change: DeclareService) -> bool:
         ending = [change.current, *(it.found for it in self._removals if change.short in it.successors)]
-        return any(task["ServiceID"] == it["ID"] for task in running(self._state) for it in ending if it)
+        return any(task["ServiceID"] == it["ID"] for task in list_running_tasks(self._state) for it in ending if it)
 
-    def refusals(self) -> Iterator[str]:
-        """The images that nobody has, or that do not suit the hosts. It pulls nothing."""
+    def find_refusals(self) -> Iterator[str]:
+        """Yield a refusal for each image that is unavailable or does not suit the hosts. It pulls nothing."""
         for change in self._changes:
-            if problem := self._problem(change):
-                yield self._desired.at(change.short, "Image", f"{problem}. No service was changed.")
+            if problem := self._find_problem(change):
+                yield self._desired.prefix_place(change.short, "Image", f"{problem}. No service was changed.")
 
     def pull(self, tell: Tell) -> list[str]:
         """Pull to the manager for the services that stop first: a registry may know a name and still refuse its
@@ -65,28 +67,28 @@ class NewImages:
             stops_first = read(change.spec, "UpdateConfig.Order") != "start-first" or change.short in self._successors
             if not stops_first or self._is_on_a_host(image):
                 continue
-            if not suited(manager, self._offered(image)):  # its engine would refuse it
+            if not select_suited_nodes(manager, self._read_platforms(image)):  # its engine would refuse it
                 continue
             try:
                 pull_to_manager(self._services, image, tell)
             except ClientError as error:
                 text = f"cannot pull {image}: {error.reason.rstrip('.')}. No service was changed."
-                raise ClientError(self._desired.at(change.short, "Image", text)) from None
+                raise ClientError(self._desired.prefix_place(change.short, "Image", text)) from None
             pulled.append(image)
         return pulled
 
-    def _problem(self, change: DeclareService) -> str:
+    def _find_problem(self, change: DeclareService) -> str:
         image, offered = read(change.spec, IMAGE), []
         try:
-            offered = [] if self._desired.steps[change.short]["build"] else self._offered(image)
+            offered = [] if self._desired.steps[change.short]["build"] else self._read_platforms(image)
         except ApiError as error:
             if not self._is_on_a_host(image):
-                fact = f"no host has {image}, and its registry does not give it ({error.reason.rstrip('.')})"
+                fact = f"no host has {image}, and its registry does not provide it ({error.reason.rstrip('.')})"
                 return f"{fact}; check the name and the login"
-        problem = mismatch(change.spec, offered, self._state)
+        problem = describe_mismatch(change.spec, offered, self._state)
         return problem and f"{problem}; choose another image or platform"
 
-    def _offered(self, image: str) -> list[Json]:
+    def _read_platforms(self, image: str) -> list[Json]:
         return list(platforms_of(self._services.client_for(image).get(f"/distribution/{image}/json")))
 
     def _is_on_a_host(self, image: str) -> bool:
@@ -99,31 +101,31 @@ def pull_to_manager(services: Services, image: str, tell: Tell) -> None:
         pull_image(services.client_for(image), image if "@" in image else image_name(image))
 
 
-def announce(services: Services, plan: Plan) -> None:
+def announce_images(services: Services, plan: Plan) -> None:
     """Let the hosts fetch new images before their tasks' turn. It only saves time, so it may fail, as it does with an
     older agent."""
     with contextlib.suppress(ClientError):
         for change in plan.services.values():
-            is_new = images_in([{"Spec": change.spec}], "Spec") - images_in([change.current or {}], "Spec")
+            is_new = collect_images([{"Spec": change.spec}], "Spec") - collect_images([change.current or {}], "Spec")
             if is_new and _has_to_wait(change, plan):
                 services.client_for(read(change.spec, IMAGE)).post(NEXT, change.spec)
 
 
 def _has_to_wait(change: DeclareService, plan: Plan) -> bool:
-    """Whether a task comes after another service, a backup or another replica."""
+    """Return whether a task comes after another service, a backup or another replica."""
     at_first = {short: Status(WAITING if short in plan.services else READY, "") for short in plan.needs}
     is_backed_up = any(isinstance(it, BackUp) and change.short in it.before for it in plan.changes)
     replicas = read(change.spec, "Mode.Replicated.Replicas") or 0
     is_rolling = change.current is not None and (replicas > 1 or "Global" in change.spec["Mode"])
-    return is_rolling or is_backed_up or bool(awaited(change.short, plan.needs, at_first))
+    return is_rolling or is_backed_up or bool(list_unmet_dependencies(change.short, plan.needs, at_first))
 
 
-def review_taken(desired: Desired, plan: Plan) -> list[str]:
+def review_taken_images(desired: Desired, plan: Plan) -> list[str]:
     """Say which images --no-build takes. Nothing proves that one is the build of the files. It refuses nothing."""
     for recipe in desired.builds.values():
         if taken := recipe.get("taken"):
             subject = f"{', '.join(recipe['tags'])} ({taken['id'].removeprefix('sha256:')[:12]}, {taken['built']})"
-            plan.notes.append(f"The deployment takes this machine's image {subject}.")
+            plan.notes.append(f"The deployment uses this machine's image {subject}.")
             if taken["newer"]:
                 plan.warnings.append(f"the image {subject} is older than {taken['newer']}, so it may lack changes")
     for short, names in desired.variables.get("stored_arguments", {}).items():
@@ -135,15 +137,15 @@ def review_taken(desired: Desired, plan: Plan) -> list[str]:
     return []
 
 
-def closed_to_key(services: Services, desired: Desired, state: State, options: Options) -> Iterator[str]:
-    """The new images that an access key may not use. Only the hosts' engines can tell."""
+def find_forbidden_images(services: Services, desired: Desired, state: State, options: Options) -> Iterator[str]:
+    """Yield a refusal for each new image that an access key may not use. Only the hosts' engines know that."""
     for short, image in state.images.items() if options.uses_key else ():
-        if not desired.steps[short]["build"] and image.reference != read(state.spec(short), IMAGE):
+        if not desired.steps[short]["build"] and image.reference != read(state.find_spec(short), IMAGE):
             try:
                 services.client_for(image.reference).get(f"/distribution/{image.reference}/json")
             except ApiError as error:
                 if error.status == 403 and error.kind:
-                    yield desired.at(short, "Image", error.reason)
+                    yield desired.prefix_place(short, "Image", error.reason)
 
 
 def find_failed_pulls(services: Services, desired: Desired, state: State, options: Options) -> Iterator[str]:
@@ -157,14 +159,14 @@ def find_failed_pulls(services: Services, desired: Desired, state: State, option
         if error and _may_be_in_registry(name, error, is_pinned="@" in image.reference):
             reason = error.reason.partition(". Check the name")[0].rstrip(".")  # no grant gets a newer build
             remedy = "Check the registry and your `docker login`, or leave out --pull. No service was changed."
-            yield desired.at(short, "Image", f"cannot look up the newest build of {name}: {reason}. {remedy}")
+            yield desired.prefix_place(short, "Image", f"cannot look up the newest build of {name}: {reason}. {remedy}")
 
 
 def _may_be_in_registry(name: str, error: ClientError, *, is_pinned: bool) -> bool:
     """Return False for an image that only hosts seem to have. Docker Hub denies access to a repository that does not
     exist, and has no private one with a name like "app"."""
     if error.status == 401 or _DENIED.search(error.reason):
-        return registry_of(name) != "docker.io" or (is_pinned and "/" in name)
+        return parse_registry(name) != "docker.io" or (is_pinned and "/" in name)
     if error.status == 404 or _ABSENT.search(error.reason):
         return False
     return is_pinned or error.status == 429

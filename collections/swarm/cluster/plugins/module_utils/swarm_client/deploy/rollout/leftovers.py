@@ -22,7 +22,7 @@ class Step(enum.Enum):
     ROLL_BACK = "is being rolled back"
     SCALE = "was scaled to {replicas}"
     REMOVE = "was removed"
-    LEAVE = "may take the room of another service later"
+    LEAVE = "may take the resources of another service later"
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ def describe_withdrawal(change: DeclareService, withdrawal: Withdrawal) -> str:
     fact = f"{change.name} {withdrawal.step.value.format(replicas=withdrawal.replicas)}"
     if withdrawal.step is Step.LEAVE:
         return f"{fact}, because a task still waits for a host; correct the service or remove it"
-    return f"{fact}, so that no waiting task takes the room of another service later"
+    return f"{fact}, so that no waiting task takes the resources of another service later"
 
 
 def _is_unplaced(task: Json) -> bool:

@@ -26,8 +26,8 @@ EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
 HOLDER = "swarm.deploy.holder"
 
 
-def this_user() -> str:
-    """Who deploys."""
+def identify_user() -> str:
+    """Return USER@HOST of the user who deploys."""
     try:
         user = getpass.getuser()
     except (KeyError, OSError):  # a container's user may have no name
@@ -42,7 +42,7 @@ def name_lock(stack: str) -> str:
     return f"{stack}.deploy-lock"
 
 
-def _find(client: Client, term: str) -> Json | None:
+def _find_config(client: Client, term: str) -> Json | None:
     try:
         return dict(client.get(f"/configs/{term}"))
     except ApiError as error:
@@ -59,7 +59,7 @@ class Lock:
 
     def confirm(self) -> Json:
         """Raise ClientError unless this client still has the lock. It may have slept, as a laptop does."""
-        config = _find(self._client, self._id)
+        config = _find_config(self._client, self._id)
         if config is None:
             raise ClientError("this deployment has lost its lock, so another one may have overtaken it; deploy again")
         return config
@@ -76,9 +76,9 @@ class Lock:
 
 
 @contextlib.contextmanager
-def locked(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> Iterator[Lock]:
+def hold_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> Iterator[Lock]:
     """Hold a stack's lock. `waiting` is told about each other holder. Raises ClientError after `timeout` seconds."""
-    config_id = _take(client, stack, timeout, waiting)
+    config_id = _take_lock(client, stack, timeout, waiting)
     lock, over = Lock(client, config_id), threading.Event()
     threading.Thread(target=lock.renew_until, args=(over,), daemon=True).start()
     try:
@@ -89,36 +89,36 @@ def locked(client: Client, stack: str, timeout: float, waiting: Callable[[str], 
             client.delete(f"/configs/{config_id}")
 
 
-def _take(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> str:
-    name, me = name_lock(stack), f"{this_user()} (process {os.getpid()})"
+def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> str:
+    name, me = name_lock(stack), f"{identify_user()} (process {os.getpid()})"
     token = base64.b64encode(f"{me} {os.urandom(8).hex()}".encode()).decode()  # two containers can have the same `me`
     body = {"Name": name, "Labels": {HOLDER: me}, "Data": token}
     deadline = time.monotonic() + max(timeout, 2 * EXPIRY)
 
-    def find_own() -> Json | None:
-        config = _find(client, name)
+    def find_own_lock() -> Json | None:
+        config = _find_config(client, name)
         return config if config and config["Spec"].get("Data") == token else None
 
     while True:
-        if other := _find(client, name):  # a read comes first, because it waits out an election
+        if other := _find_config(client, name):  # a read comes first, because it waits out an election
             since = other["CreatedAt"][:19].replace("T", " ")
             text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since} UTC"
             waiting(text)
-            if not _outwait(client, other, deadline):
+            if not _await_release(client, other, deadline):
                 raise ClientError(f"{text}, and has not finished; nothing was changed")
         try:
-            return str(write_once(lambda: client.post("/configs/create", body), find_own)["ID"])
+            return str(write_once(lambda: client.post("/configs/create", body), find_own_lock)["ID"])
         except ApiError as error:
             if error.status != 409:
                 raise
 
 
-def _outwait(client: Client, config: Json, deadline: float) -> bool:
+def _await_release(client: Client, config: Json, deadline: float) -> bool:
     """Wait until this lock is gone or has expired. Returns False at the deadline."""
     silence = 0.0  # it counts polls, so that the holder is not blamed for an election or for our own sleep
     while time.monotonic() < deadline:
         time.sleep(POLL)
-        if (now := _find(client, config["ID"])) is None:
+        if (now := _find_config(client, config["ID"])) is None:
             return True
         silence, config = silence + POLL if now["Version"] == config["Version"] else 0.0, now
         if silence >= EXPIRY:

@@ -1,4 +1,4 @@
-"""What a deployment tells at its end: where the application answers, or why a task failed."""
+"""What a deployment reports at its end: where the application answers, or why a task failed."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from ...api.client import Client
 from ...api.errors import ClientError
 from ...resources.ends import read_causes
 from ...resources.patch import read
-from ..traffic.public_ports import limited_to
+from ..traffic.public_ports import list_port_addresses
 
 LOG_LINES = 20
 
 
-def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> list[Json]:
+def list_addresses(services: list[Json], tasks: list[Json], nodes: list[Json]) -> list[Json]:
     """Return one entry for each published port, with the addresses of the hosts that answer on it."""
     up = {node["ID"]: read(node, "Status.Addr") for node in nodes if read(node, "Status.State") == "ready"}
     found = []
@@ -22,7 +22,7 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
         # The cluster keeps the order of the ports when it fills in their numbers.
         pairs = zip(read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or [], strict=False)
         ports = [
-            (port, limited_to(service, declared) or sorted(up.values()))
+            (port, list_port_addresses(service, declared) or sorted(up.values()))
             for declared, port in pairs
             if port.get("PublishMode") != "host"
         ]
@@ -42,7 +42,7 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
     return found
 
 
-def urls_of(routes: list[Json], services: set[str]) -> list[Json]:
+def list_urls(routes: list[Json], services: set[str]) -> list[Json]:
     """Return one entry for each route of these services."""
     return [
         {
@@ -56,7 +56,7 @@ def urls_of(routes: list[Json], services: set[str]) -> list[Json]:
     ]
 
 
-def failure_of(client: Client, service: Json, earlier: frozenset[str], checked: Json | None = None) -> list[str]:
+def describe_failure(client: Client, service: Json, earlier: frozenset[str], checked: Json | None = None) -> list[str]:
     """Return the error and the last log lines of the task that best explains a service's failure. `checked`: the spec
     of the tasks whose answers were bad. They have not crashed, so their state does not tell them from the old ones."""
     tasks = client.get("/tasks", filters={"service": {service["ID"]: True}})
@@ -73,18 +73,20 @@ def failure_of(client: Client, service: Json, earlier: frozenset[str], checked: 
     hosts = {node["ID"]: read(node, "Description.Hostname") for node in client.get("/nodes")}
     where = f" on {hosts[task['NodeID']]}" if task.get("NodeID") in hosts else ""
     fact = f"{status['State']}: {status.get('Err') or status.get('Message')}"
-    lines = [f"task {task['ID'][:12]}{where}: {'it answered badly' if suspects and not status.get('Err') else fact}"]
+    lines = [
+        f"task {task['ID'][:12]}{where}: {'it failed the answer check' if suspects and not status.get('Err') else fact}"
+    ]
     if not (container := read(status, "ContainerStatus.ContainerID")):
         return lines
     if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
         stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")
         lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []
-    lines += _probe(client, container)
-    log = _log(client, task)
+    lines += _describe_health_check(client, container)
+    log = _read_log(client, task)
     return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]
 
 
-def _probe(client: Client, container: str) -> list[str]:
+def _describe_health_check(client: Client, container: str) -> list[str]:
     try:
         probes = read(client.get(f"/containers/{container}/json"), "State.Health.Log") or []
     except ClientError:  # the log's error says why
@@ -101,17 +103,17 @@ def _probe(client: Client, container: str) -> list[str]:
     ]
 
 
-def _log(client: Client, task: Json) -> list[str]:
+def _read_log(client: Client, task: Json) -> list[str]:
     try:
         data = client.call("GET", f"/tasks/{task['ID']}/logs", {"stdout": 1, "stderr": 1, "tail": LOG_LINES}, raw=True)
     except ClientError as error:
         return [f"(cannot read the log: {error})"]
     if not read(task, "Spec.ContainerSpec.TTY"):
-        data = _without_frames(data)
+        data = _strip_frames(data)
     return list(data.decode(errors="replace").splitlines())
 
 
-def _without_frames(data: bytes) -> bytes:
+def _strip_frames(data: bytes) -> bytes:
     parts, position = [], 0
     while position + 8 <= len(data):
         (length,) = struct.unpack_from(">L", data, position + 4)

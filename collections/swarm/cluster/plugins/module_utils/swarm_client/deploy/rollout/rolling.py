@@ -14,15 +14,15 @@ from ...resources.patch import read
 from ...resources.rollout import Stability
 from .. import progress
 from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_new_schema
-from ..checks.variables import masked
+from ..checks.variables import mask_values
 from ..desired import STARTED, Options
-from ..image.images import image_ids
+from ..image.images import collect_image_ids
 from ..progress import FAILED, LIVE, READY, UP, WAITING, WORKING, Status, Watch
-from ..state import State, of_stack
+from ..state import State, make_stack_filter
 from .applying import Applier
 from .deadline import Deadline
 from .leftovers import Step, Withdrawal, describe_withdrawal, plan_withdrawal
-from .reports import addresses_of, failure_of
+from .reports import describe_failure, list_addresses
 from .takeover import plan_repair, swap_images
 
 POLL = 0.15  # seconds
@@ -34,8 +34,8 @@ STOP_GRACE = 10.0  # seconds; the engine's default
 Show = Callable[[dict[str, Status]], None]
 
 
-def awaited(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, Status]) -> list[str]:
-    """The direct and indirect dependencies that hold a service back. `needs` is in the order of the starts."""
+def list_unmet_dependencies(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, Status]) -> list[str]:
+    """Return the direct and indirect dependencies that hold a service back. `needs` is in the order of the starts."""
     reached, unmet = {short}, set()
     for name in reversed(needs):
         for other, condition in needs[name].items() if name in reached else ():
@@ -64,11 +64,11 @@ class Rollout:
         self._applier, self._options, self._withdraws = applier, options, withdraws
         self._due = dict(plan.services)
         self._restore_images, self._failovers = restore_images, client.count_failovers()
-        self._earlier = progress.ended_ids(state.tasks)
+        self._earlier = progress.collect_ended_ids(state.tasks)
         self._is_resumed = bool(state.history) and state.history[-1]["Result"] in ("running", "interrupted", "failed")
         self._settled: frozenset[str] = frozenset()
         self._watches: dict[str, Watch] = {}
-        self._templates = {it: read(state.spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}
+        self._templates = {it: read(state.find_spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}
         self._tasks: dict[str, list[Json]] = {}  # those with the newest spec
         self._excused: dict[str, float] = {}  # as for Deadline.excuse_waits
         self._recovery = Stability()
@@ -82,22 +82,22 @@ class Rollout:
         the version that each service has now."""
         for change in self._plan.changes:
             if not isinstance(change, BuildImage | BackUp | DeclareService | Remove):
-                self._applier.apply(change)
-        self._applier.adopt(self._plan.adoptions if self._plan.changes else {})
+                self._applier.apply_change(change)
+        self._applier.adopt_volumes(self._plan.adoptions if self._plan.changes else {})
         if self.statuses:
             self._settled = self._find_settled()
-            self._roll(show)
+            self._update_services(show)
         for change in self._plan.changes:
             if isinstance(change, Remove):
                 with explain_wait(tell, f"Waiting until {change.kind} {change.name} is gone."):
-                    self._applier.apply(change)
+                    self._applier.apply_change(change)
 
     def confirm_services(self, show: Show) -> None:
         """Look at all services again, and watch those that are no longer ready. Raises ClientError as `run` does."""
         if self.statuses and (self._has_new_manager() or time.monotonic() - self._observed_at >= FRESH):
-            self._observe()
+            self._observe_services()
             if self._has_new_manager() or any(status.state != READY for status in self.statuses.values()):
-                self._roll(show)
+                self._update_services(show)
 
     def list_doubts(self) -> list[str]:
         """Return a warning for each sign of this run that a ready service may not work."""
@@ -108,17 +108,17 @@ class Rollout:
                 doubts.append((short, evidence))
             if life > progress.read_watch_seconds(service) and not progress.runs_once(service):
                 doubts.append((short, f"a task failed after {life:.0f} s"))
-        return [f"check that service {self._state.full(short)} works: {text}" for short, text in doubts]
+        return [f"check that service {self._state.to_full_name(short)} works: {text}" for short, text in doubts]
 
-    def _roll(self, show: Show) -> None:
+    def _update_services(self, show: Show) -> None:
         deadline = Deadline(self._options.timeout, time.monotonic())
         try:
             while True:
                 if self._has_new_manager():
                     self._replace_lost_images()
                     deadline = Deadline(self._options.timeout, time.monotonic())
-                self._advance(show, deadline)
-                self._observe()
+                self._start_due_services(show, deadline)
+                self._observe_services()
                 if self._has_new_manager():  # a task may have failed only for lack of its image
                     continue
                 show(dict(self.statuses))
@@ -126,11 +126,11 @@ class Rollout:
                 if not unready or (len(self._watches) == len(self.statuses) and not self._options.wait):
                     return
                 if failed := [short for short in unready if self.statuses[short].state == FAILED]:
-                    raise self._failure(failed[0], "")
+                    raise self._make_failure(failed[0], "")
                 deadline.excuse_waits(self._excused, time.monotonic())
-                if deadline.is_over(time.monotonic()):
+                if deadline.has_expired(time.monotonic()):
                     late = min(unready, key=lambda short: self.statuses[short].state != WORKING)
-                    raise self._failure(late, f"not ready after {self._options.timeout} s; ")
+                    raise self._make_failure(late, f"not ready after {self._options.timeout} s; ")
                 if not any(self._may_begin(short) for short in self._due if short not in self._watches):
                     time.sleep(POLL)
         except ClientError as error:
@@ -145,7 +145,7 @@ class Rollout:
         self._failovers = self._client.count_failovers()
         ids = self._restore_images()
         for short, change in self._due.items():
-            if ids.keys().isdisjoint(image_ids([{"Spec": change.spec}], "Spec")):
+            if ids.keys().isdisjoint(collect_image_ids([{"Spec": change.spec}], "Spec")):
                 continue
             if short not in self._watches:
                 self._due[short] = swap_images(change, ids)
@@ -162,15 +162,15 @@ class Rollout:
                 self._templates.pop(short, None)
             elif progress.runs_once(service):
                 continue
-            self._earlier |= progress.ended_ids(self._client.get("/tasks", filters=own))
+            self._earlier |= progress.collect_ended_ids(self._client.get("/tasks", filters=own))
             self.statuses[short] = Status(WAITING, "")
             self._tasks.pop(short, None)
             del self._watches[short]
 
-    def _advance(self, show: Show, deadline: Deadline) -> None:
+    def _start_due_services(self, show: Show, deadline: Deadline) -> None:
         for short in (it for it in self._plan.needs if it not in self._watches):
             if short in self._due:
-                if others := awaited(short, self._plan.needs, self.statuses):
+                if others := list_unmet_dependencies(short, self._plan.needs, self.statuses):
                     self.statuses[short] = Status(WAITING, f"waiting for {', '.join(others)}")
                     continue
                 began = time.monotonic()
@@ -178,12 +178,12 @@ class Rollout:
                 deadline.add_time(time.monotonic() - began)
                 if self._has_new_manager():
                     return
-                self._applier.apply(self._due[short])
+                self._applier.apply_change(self._due[short])
             self._watches[short] = self._make_watch(short)
 
     def _make_watch(self, short: str) -> Watch:
         """Return a service's watch. A deployment that has ended early may not have watched its young tasks."""
-        service = self._state.service(short)
+        service = self._state.find_service(short)
         proven = frozenset(task["ID"] for task in self._state.tasks if task["Status"]["State"] == "running")
         if self._is_resumed and not read(service, "UpdateStatus.State"):
             proven &= self._settled
@@ -194,36 +194,36 @@ class Rollout:
     def _find_settled(self) -> frozenset[str]:
         """Return the tasks whose state is old. The cluster's time costs a request, and matters only if a server has an
         exit in its history, or the last deployment has ended early."""
-        present = filter(None, map(self._state.service, self._plan.needs))
+        present = filter(None, map(self._state.find_service, self._plan.needs))
         servers = [service for service in present if not progress.runs_once(service)]
-        if self._is_resumed or any(progress.has_exited(self._state.tasks_of(server)) for server in servers):
-            return progress.settled_ids(self._state.tasks, self._applier.began())
+        if self._is_resumed or any(progress.has_exited(self._state.list_tasks(server)) for server in servers):
+            return progress.collect_settled_ids(self._state.tasks, self._applier.read_start_time())
         return frozenset()
 
     def _may_begin(self, short: str) -> bool:
-        return not awaited(short, self._plan.needs, self.statuses)
+        return not list_unmet_dependencies(short, self._plan.needs, self.statuses)
 
     def _prepare_service(self, short: str, show: Show) -> None:
         """Make the backups that come before a service, and end its predecessors. Both have their own time limits."""
 
-        def tell(text: str) -> None:
+        def show_wait(text: str) -> None:
             self.statuses[short] = Status(WAITING, text)
             show(dict(self.statuses))
 
         for change in self._plan.changes:
             if isinstance(change, BackUp) and short in change.before:
-                self._applier.back_up(change, tell)
+                self._applier.make_backup(change, show_wait)
         for change in self._plan.changes:
             if isinstance(change, Remove) and short in change.successors:
-                tell(f"waiting until {change.name} has stopped")
-                self._applier.apply(change)
+                show_wait(f"waiting until {change.name} has stopped")
+                self._applier.apply_change(change)
 
-    def _observe(self) -> None:
-        listed = self._client.get("/services", filters=of_stack(self._state.stack), status=True)
+    def _observe_services(self) -> None:
+        listed = self._client.get("/services", filters=make_stack_filter(self._state.stack), status=True)
         found = {service["Spec"]["Name"]: service for service in listed}
-        if gone := [name for name in map(self._state.full, self._watches) if name not in found]:
+        if gone := [name for name in map(self._state.to_full_name, self._watches) if name not in found]:
             raise ClientError(f"service {gone[0]} was removed during the deployment")
-        self.services = {short: found[self._state.full(short)] for short in self._watches}
+        self.services = {short: found[self._state.to_full_name(short)] for short in self._watches}
         filters = {"service": {it["ID"]: True for it in self.services.values()}, "_up-to-date": {"true": True}}
         tasks, nodes = self._client.get("/tasks", filters=filters), self._client.get("/nodes")
         for short, service in self.services.items():
@@ -233,8 +233,8 @@ class Rollout:
                     raise ClientError(f"another client changed service {service['Spec']['Name']} during the deployment")
                 self._watches[short].changed = True  # the update of an interrupted run has failed
             self._tasks[short] = own
-            self.statuses[short] = self._watches[short].status(service, own, nodes, time.monotonic())
-        self.addresses = addresses_of(list(self.services.values()), tasks, nodes)
+            self.statuses[short] = self._watches[short].compute_status(service, own, nodes, time.monotonic())
+        self.addresses = list_addresses(list(self.services.values()), tasks, nodes)
         watched = [it for short, it in self.services.items() if self.statuses[short].state in (LIVE, UP)]
         self._excused = {service["ID"]: progress.read_watch_seconds(service) for service in watched}
         self._observe_stops(nodes)
@@ -266,14 +266,14 @@ class Rollout:
             for short in suspects:
                 self.statuses[short] = replace(self.statuses[short], state=FAILED)
 
-    def _failure(self, short: str, cause: str) -> ClientError:
+    def _make_failure(self, short: str, cause: str) -> ClientError:
         status, service = self.statuses[short], self.services.get(short)
         is_refuted = status.evidence and read(service, "AnswerCheck.State") == "failed"
         is_doubted = read(service, "AnswerCheck.Evidence") and read(service, "AnswerCheck.State") == "checking"
         checked = self._templates[short] if is_refuted or is_doubted else None
-        quoted = failure_of(self._client, service, self._earlier, checked) if service else []
-        lines = [f"service {self._state.full(short)}: {cause}{status.text}"]
-        return ClientError("\n".join([*lines, *(masked(line, self._plan.confidential) for line in quoted)]))
+        quoted = describe_failure(self._client, service, self._earlier, checked) if service else []
+        lines = [f"service {self._state.to_full_name(short)}: {cause}{status.text}"]
+        return ClientError("\n".join([*lines, *(mask_values(line, self._plan.confidential) for line in quoted)]))
 
     def _withdraw_tasks(self) -> dict[str, Withdrawal]:
         """End the tasks of this run that have found no host, and return what has happened to their services."""
@@ -304,7 +304,7 @@ class Rollout:
                 title = "rolled back to the old version"
                 old.append(short)
             elif read(self.services.get(short), "UpdateStatus.State") == "updating":
-                title = "not ready, but the update goes on unless you roll it back"
+                title = "not ready, but the update continues unless you roll it back"
             else:
                 works = status.state in (UP, READY) and not status.answers_badly
                 title = "new version" if works else "new version, but not ready"

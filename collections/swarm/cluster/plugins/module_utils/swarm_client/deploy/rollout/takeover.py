@@ -23,7 +23,7 @@ FORCE = "TaskTemplate.ForceUpdate"
 
 
 class Takeover:
-    """The methods raise ClientError."""
+    """Repeats steps and restores images after a failover. The methods raise ClientError."""
 
     def __init__(self, client: Client, images: BuiltImages) -> None:
         self._client, self._images = client, images
@@ -33,7 +33,7 @@ class Takeover:
         """Return whether there has been a failover that the deployment has not yet handled."""
         return self._client.count_failovers() != self._handled
 
-    def repeat(self, step: Callable[[], Result], prepare: Callable[[], object]) -> Result:
+    def repeat_step(self, step: Callable[[], Result], prepare: Callable[[], object]) -> Result:
         """Run a step that changes no service, until one manager has seen all of it. `prepare` follows each failover."""
         while True:
             try:
@@ -51,10 +51,12 @@ class Takeover:
     def restore_images(self, find_builder: Callable[[], Builder]) -> dict[str, str]:
         """Build or send the images that no host has any more. Return the new id for each lost one."""
         before, lost = dict(self._images.found), set[str]()
-        self.repeat(lambda: self._images.build(find_builder()), lambda: lost.update(self._images.forget_lost()))
+        self.repeat_step(lambda: self._images.build(find_builder()), lambda: lost.update(self._images.forget_lost()))
         pairs = [(before[digest], self._images.found[digest]) for digest in lost]
         if any(old.get("Architecture") not in (None, new.get("Architecture")) for old, new in pairs):
-            raise ClientError("an image was lost with its manager, and the next one has another platform; deploy again")
+            raise ClientError(
+                "an image was lost with its manager, and the next manager has another platform; deploy again"
+            )
         return {old["Id"]: new["Id"] for old, new in pairs}
 
     def _await_host_states(self) -> None:
@@ -81,7 +83,7 @@ def swap_images(change: DeclareService, ids: dict[str, str]) -> DeclareService:
 def plan_repair(sent: DeclareService, ids: dict[str, str], service: Json, tasks: list[Json]) -> DeclareService | None:
     """Return the update for a service that was given a lost image, or None if it needs none. `tasks` are those of its
     newest spec. A job that has completed does not run again."""
-    ended = set(progress.ended_slots(service, tasks))
+    ended = set(progress.list_ended_slots(service, tasks))
     if progress.runs_once(service) and ended == {"complete"}:
         return None
     repair = replace(swap_images(sent, ids), current=service)

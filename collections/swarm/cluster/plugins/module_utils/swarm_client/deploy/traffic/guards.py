@@ -25,95 +25,95 @@ Table = dict[tuple[str, str], Guards]
 """By name and path."""
 
 
-def losses(plan: Plan) -> list[str]:
-    """A warning for each service that the plan takes a guard from."""
+def warn_of_lost_guards(plan: Plan) -> list[str]:
+    """Return a warning for each service that the plan takes a guard from."""
     others = [change.spec for change in plan.services.values()]
     return [
         f"service {change.name} loses the guard {', '.join(labels)}, so more clients may reach it"
         for change in plan.services.values()
-        if (labels := lost(_former(change, plan), change.spec, others))
+        if (labels := find_lost_guards(_find_former_spec(change, plan), change.spec, others))
     ]
 
 
-def of_older_agents(state: State, plan: Plan) -> list[str]:
-    """The warnings about the stack's guards while some hosts run an older release."""
+def warn_of_older_agents(state: State, plan: Plan) -> list[str]:
+    """Return the warnings about the stack's guards while some hosts run an older release."""
     if not state.manager or state.level >= LEVEL:
         return []
     specs = {name: service["Spec"] for name, service in state.services.items()}
     specs |= {change.name: change.spec for change in plan.services.values()}
     leaving = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
-    guarded = [name for name, spec in specs.items() if name not in leaving and any(table_of(spec).values())]
-    stripping = [name for name in guarded if _strips(specs[name]) and len(table_of(specs[name])) > 1]
+    guarded = [name for name, spec in specs.items() if name not in leaving and any(build_guard_table(spec).values())]
+    stripping = [name for name in guarded if _strips_path(specs[name]) and len(build_guard_table(specs[name])) > 1]
     facts = {
-        "the plan cannot check the ways around the guards of {}": guarded,
+        "the plan cannot check whether clients can bypass the guards of {}": guarded,
         "a stripped route of {} may lead to a guarded path without its guard": stripping,
     }
     return [f"until all hosts are upgraded, {text.format(', '.join(names))}" for text, names in facts.items() if names]
 
 
-def _strips(spec: Json) -> bool:
+def _strips_path(spec: Json) -> bool:
     switches = [text for name, text in labels_of(spec).items() if split_label(name)[1] == "swarm.http.strip_path"]
     return not {"on", "true"}.isdisjoint(switches)
 
 
-def still_missing(plan: Plan, services: list[Json]) -> list[str]:
-    """After a failure: the guards that these services lack, and that they had or should have got."""
+def warn_of_missing_guards(plan: Plan, services: list[Json]) -> list[str]:
+    """Return a warning for each guard that these services lack after a failure, but had or should have got."""
     specs, found = {service["Spec"]["Name"]: service["Spec"] for service in services}, []
     for change in plan.services.values():
         now = specs.get(change.name, {})
-        if labels := lost(change.spec, now):
+        if labels := find_lost_guards(change.spec, now):
             found.append(f"service {change.name} still lacks the guard {', '.join(labels)}, because it has old labels")
-        if labels := lost(_former(change, plan), now, specs.values()):
+        if labels := find_lost_guards(_find_former_spec(change, plan), now, specs.values()):
             found.append(f"service {change.name} has lost the guard {', '.join(labels)}, so more clients may reach it")
     return found
 
 
-def lost(before: Json, after: Json, others: Iterable[Json] = ()) -> list[str]:
-    """Each guard's label in the first spec, with an address that lacks such a guard with the second.
+def find_lost_guards(before: Json, after: Json, others: Iterable[Json] = ()) -> list[str]:
+    """Return each guard's label in the first spec, with an address that lacks such a guard with the second.
 
     `others` are the specs of services that may have taken over addresses."""
-    old, new = _list_closed(before), _list_closed(after)
+    old, new = _list_effective_guards(before), _list_effective_guards(after)
     if not any(old.values()):
         return []
-    served = {address: guards for spec in others for address, guards in _list_closed(spec).items()} | new
+    served = {address: guards for spec in others for address, guards in _list_effective_guards(spec).items()} | new
     old_hosts, found = [host for host, _path in old], dict[str, str]()
     for host in dict.fromkeys(host for host, _path in (*new, *old)):
         former = host if host in old_hosts else old_hosts[0]  # a new name shows the same pages
         for path in sorted({path for name, path in (*old, *new) if name in (host, former)}):
-            had, has = guards_at(old, former, path) or {}, guards_at(served, host, path)
+            had, has = find_guards(old, former, path) or {}, find_guards(served, host, path)
             for kind in sorted(had.keys() - has.keys()) if has is not None else ():
                 found.setdefault(had[kind], f"{host}{path or '/'}")
     return [f"{label} at {address}" for label, address in found.items()]
 
 
-def _list_closed(spec: Json) -> Table:
+def _list_effective_guards(spec: Json) -> Table:
     """Return the table without the guards that admit every IPv4 address."""
     texts = {name: text.replace(",", " ").split() for name, text in labels_of(spec).items()}
     open_labels = {name for name, words in texts.items() if "0.0.0.0/0" in words}
     return {
         address: {kind: label for kind, label in guards.items() if label not in open_labels}
-        for address, guards in table_of(spec).items()
+        for address, guards in build_guard_table(spec).items()
     }
 
 
-def present_spec(change: DeclareService) -> Json:
+def get_present_spec(change: DeclareService) -> Json:
     return change.current["Spec"] if change.current else {}
 
 
-def _former(change: DeclareService, plan: Plan) -> Json:
-    """The service's present spec, or that of the service whose place it takes."""
+def _find_former_spec(change: DeclareService, plan: Plan) -> Json:
+    """Return the service's present spec, or that of the service whose place it takes."""
     removed = (it.found["Spec"] for it in plan.changes if isinstance(it, Remove) and it.kind == "service")
     replaced = (spec for spec in removed if is_in_the_way(spec, change.spec))
-    return present_spec(change) or next(replaced, {})
+    return get_present_spec(change) or next(replaced, {})
 
 
-def guards_at(table: Table, host: str, path: str) -> Guards | None:
-    """None if no route gives this address to the tasks."""
+def find_guards(table: Table, host: str, path: str) -> Guards | None:
+    """Return the guards of an address, or None if no route leads from it to the tasks."""
     prefixes = [prefix for name, prefix in table if name == host and f"{path}/".startswith(f"{prefix}/")]
     return table[host, max(prefixes, key=len)] if prefixes else None
 
 
-def table_of(spec: Json) -> Table:
+def build_guard_table(spec: Json) -> Table:
     labels = labels_of(spec)
     routes: dict[str, dict[str, str]] = {"": {}}  # the full names of each route's labels
     for name in labels:

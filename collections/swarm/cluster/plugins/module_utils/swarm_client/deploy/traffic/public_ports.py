@@ -62,32 +62,34 @@ class PublicPort:
 
     @property
     def database(self) -> str:
-        """The server that usually has this port, or ""."""
+        """Return the server that usually has this port, or ""."""
         return DATABASES.get(self.target, DATABASES.get(self.published, "")) if self.protocol == "tcp" else ""
 
 
-def limited_to(service: Json, port: Json) -> list[str]:
-    """The addresses to which a service's labels limit one of its declared ports. It is empty for all addresses."""
+def list_port_addresses(service: Json, port: Json) -> list[str]:
+    """Return the addresses to which a service's labels limit one of its declared ports.
+
+    It is empty for all addresses."""
     labels = labels_of(service)
     ending = f":{port.get('PublishedPort') or ''}:{port.get('TargetPort')}/{port.get('Protocol') or 'tcp'}"
     own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
     return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
 
 
-def public_ports(spec: Json | None) -> set[PublicPort]:
-    """The public ones among a spec's ports."""
+def list_public_ports(spec: Json | None) -> set[PublicPort]:
+    """Return a spec's public ports."""
     return {
         PublicPort(port.get("Protocol") or "tcp", port.get("PublishedPort") or 0, port.get("TargetPort") or 0, where)
         for port in read(spec, "EndpointSpec.Ports") or []
-        if (where := _where(spec or {}, port))
+        if (where := _describe_exposure(spec or {}, port))
     }
 
 
-def _where(spec: Json, port: Json) -> str:
-    """Where a port is public, or ""."""
+def _describe_exposure(spec: Json, port: Json) -> str:
+    """Return where a port is public, or ""."""
     if port.get("PublishMode") == "host":
         return _WITH_A_TASK
-    if limited := limited_to(spec, port):
+    if limited := list_port_addresses(spec, port):
         public = sorted(filter(_is_public, map(str.strip, limited)))
         return f"on {', '.join(public)}" if public else ""
     nodes = labels_of(spec).get(_NODES)
@@ -95,7 +97,7 @@ def _where(spec: Json, port: Json) -> str:
 
 
 def _is_public(text: str) -> bool:
-    """Whether an address or a subnet has a public address."""
+    """Return whether an address or a subnet has a public address."""
     try:
         subnet = ipaddress.IPv4Network(text, strict=False)
     except ValueError:  # the cluster refuses it
@@ -103,7 +105,7 @@ def _is_public(text: str) -> bool:
     return not any(map(subnet.subnet_of, _PRIVATE))
 
 
-def _runs(ports: Collection[PublicPort]) -> Iterator[list[PublicPort]]:
+def _group_ranges(ports: Collection[PublicPort]) -> Iterator[list[PublicPort]]:
     """Group the ports whose numbers follow each other."""
     run: list[PublicPort] = []
     for port in sorted(ports):
@@ -117,7 +119,7 @@ def _runs(ports: Collection[PublicPort]) -> Iterator[list[PublicPort]]:
         yield run
 
 
-def _named(run: list[PublicPort]) -> str:
+def _format_range(run: list[PublicPort]) -> str:
     first, last = run[0], run[-1]
     if not first.published:
         return f"a free port for {first.target}/{first.protocol}"
@@ -131,27 +133,28 @@ def _is_on_host_network(spec: Json | None, state: State) -> bool:
     return any(joined["Target"] in names for joined in read(spec, "TaskTemplate.Networks") or [])
 
 
-def openings(state: State, plan: Plan) -> list[str]:
-    """One note for each port or range that becomes public."""
+def describe_opened_ports(state: State, plan: Plan) -> list[str]:
+    """Return one note for each port or range that becomes public."""
     notes = []
     for short, change in plan.services.items():
         present = read(change.current, "Spec")
-        opened = public_ports(change.spec) - public_ports(present)
-        notes += [f"Becomes public: {_named(run)} of {short}, {run[0].where}." for run in _runs(opened)]
+        opened = list_public_ports(change.spec) - list_public_ports(present)
+        notes += [f"Becomes public: {_format_range(run)} of {short}, {run[0].where}." for run in _group_ranges(opened)]
         if _is_on_host_network(change.spec, state) and not _is_on_host_network(present, state):
             notes.append(f"Becomes public: each port of {short} that its host's firewall lets in (network_mode: host).")
     return notes
 
 
-def _open_database(short: str, port: PublicPort) -> str:
+def _describe_open_database(short: str, port: PublicPort) -> str:
     number = port.target if port.target in DATABASES else port.published
     return (
-        f"{_named([port])} of {short} is open to everyone {port.where}, and {number} is the port of {port.database}. "
+        f"{_format_range([port])} of {short} is open to everyone {port.where}, "
+        f"and {number} is the port of {port.database}. "
         f"A host's firewall does not close a published port."
     )
 
 
-def _advice(short: str, port: PublicPort) -> str:
+def _advise_closing(short: str, port: PublicPort) -> str:
     if port.where == _WITH_A_TASK:
         others = "If everyone should reach it, add host_ip: 0.0.0.0."
     else:
@@ -163,22 +166,26 @@ def _advice(short: str, port: PublicPort) -> str:
     )
 
 
-def open_databases(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """A warning for each public port of a database, in each plan, unless the file names its address."""
+def warn_of_open_databases(desired: Desired, state: State, plan: Plan) -> list[str]:
+    """Return a warning for each public port of a database, in each plan, unless the file names its address."""
     warnings = []
     for short, step in desired.steps.items():
-        spec = plan.services[short].spec if short in plan.services else state.spec(short)
-        for port in sorted(public_ports(spec)):
+        spec = plan.services[short].spec if short in plan.services else state.find_spec(short)
+        for port in sorted(list_public_ports(spec)):
             if port.database and port.target not in step.get("addressed_ports", ()):
-                warnings.append(desired.at(short, "Ports", f"{_open_database(short, port)} {_advice(short, port)}"))
+                warnings.append(
+                    desired.prefix_place(
+                        short, "Ports", f"{_describe_open_database(short, port)} {_advise_closing(short, port)}"
+                    )
+                )
     return warnings
 
 
-def reopened_databases(plan: Plan) -> list[str]:
-    """A warning for each port of a database that a rollback opens."""
+def warn_of_reopened_databases(plan: Plan) -> list[str]:
+    """Return a warning for each port of a database that a rollback opens."""
     return [
-        f"after the rollback, {_open_database(short, port)}"
+        f"after the rollback, {_describe_open_database(short, port)}"
         for short, change in plan.services.items()
-        for port in sorted(public_ports(change.spec) - public_ports(read(change.current, "Spec")))
+        for port in sorted(list_public_ports(change.spec) - list_public_ports(read(change.current, "Spec")))
         if port.database
     ]

@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 from ...api.answers import Json
 from ...resources.patch import labels_of
-from ...resources.routes import claims_of
-from ...resources.stack_successors import hands_over, is_in_the_way
+from ...resources.routes import read_route_claims
+from ...resources.stack_successors import frees_claim, is_in_the_way
 from ..changes import DeclareService, Plan, Remove
 from ..state import State
-from .guards import guards_at, present_spec, table_of
+from .guards import build_guard_table, find_guards, get_present_spec
 
 LEVEL = 5
 """The feature level at which two services of a stack may claim one route."""
@@ -34,41 +34,41 @@ class _Giver(NamedTuple):
     after: Json
 
 
-def review(wanted: Needs | None, state: State, plan: Plan) -> None:
+def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
     """Order the moves, and warn about those that leave a path open. `wanted` has the waits that the files ask for; None
     if the services cannot wait."""
-    givers = [_Giver(it.name, present_spec(it), it.spec) for it in plan.services.values()]
+    givers = [_Giver(it.name, get_present_spec(it), it.spec) for it in plan.services.values()]
     givers += [
         _Giver(it.name, it.found["Spec"], {}) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"
     ]
-    guarded = [giver for giver in givers if any(table_of(giver.before).values())]
+    guarded = [giver for giver in givers if any(build_guard_table(giver.before).values())]
     for giver, short in itertools.product(guarded, plan.services):
         taker = plan.services[short]
-        moving = _moving(giver, taker) if giver.name != taker.name else []
+        moving = _list_moving_addresses(giver, taker) if giver.name != taker.name else []
         if not moving or (wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan)):
             continue
         for host, path in moving:
             plan.warnings += [
                 f"service {name} serves {host}{path or '/'} without its guard until service {taker.name} has that "
                 f"route. To keep it closed, guard all of {name} first, and open it after this deployment."
-                for name in _open_meanwhile(host, path, giver, state, plan)
+                for name in _list_unguarded_services(host, path, giver, state, plan)
             ]
 
 
-def _moving(giver: _Giver, taker: DeclareService) -> list[tuple[str, str]]:
-    """The taker's new guarded addresses that the giver has guarded so far, and no longer will."""
-    old, new, taken = table_of(giver.before), table_of(giver.after), table_of(taker.spec)
+def _list_moving_addresses(giver: _Giver, taker: DeclareService) -> list[tuple[str, str]]:
+    """Return the taker's new guarded addresses that the giver has guarded so far, and no longer will."""
+    old, new, taken = build_guard_table(giver.before), build_guard_table(giver.after), build_guard_table(taker.spec)
     return [
         address
-        for address in sorted(taken.keys() - table_of(present_spec(taker)).keys() - new.keys())
-        if taken[address] and (guards_at(old, *address) or {}).keys() - (guards_at(new, *address) or {}).keys()
+        for address in sorted(taken.keys() - build_guard_table(get_present_spec(taker)).keys() - new.keys())
+        if taken[address] and (find_guards(old, *address) or {}).keys() - (find_guards(new, *address) or {}).keys()
     ]
 
 
 def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, state: State, plan: Plan) -> bool:
-    """Returns whether that is possible."""
-    short = state.short(giver.name)
-    is_shared = not claims_of(labels_of(giver.before)).isdisjoint(claims_of(labels_of(taker.spec)))
+    """Reorder the plan so that the taker starts first. Return whether that is possible."""
+    short = state.to_short_name(giver.name)
+    is_shared = not read_route_claims(labels_of(giver.before)).isdisjoint(read_route_claims(labels_of(taker.spec)))
     if short in wanted[taker.short] or _frees_more(giver, taker.spec) or (is_shared and state.level < LEVEL):
         return False
     if giver.after:
@@ -90,15 +90,15 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
 
 
 def _frees_more(giver: _Giver, taker: Json) -> bool:
-    """Whether the taker also gets a port or data of the giver, which they must not have at the same time."""
+    """Return whether the taker also gets a port or data of the giver, which they must not have at the same time."""
     old, new = ({**spec, "Labels": {}} for spec in (giver.before, giver.after))
-    return hands_over(old, new, taker) or (is_in_the_way(old, taker) and not is_in_the_way(new, taker))
+    return frees_claim(old, new, taker) or (is_in_the_way(old, taker) and not is_in_the_way(new, taker))
 
 
-def _open_meanwhile(host: str, path: str, giver: _Giver, state: State, plan: Plan) -> list[str]:
-    """The services that may get an address without the giver's guards while nobody claims it."""
-    needed = (guards_at(table_of(giver.before), host, path) or {}).keys()
+def _list_unguarded_services(host: str, path: str, giver: _Giver, state: State, plan: Plan) -> list[str]:
+    """Return the services that may get an address without the giver's guards while nobody claims it."""
+    needed = (find_guards(build_guard_table(giver.before), host, path) or {}).keys()
     specs = [service["Spec"] for service in state.all_services if service["Spec"]["Name"] != giver.name]
     specs += [change.spec for change in plan.services.values()]
-    served = ((spec["Name"], guards_at(table_of(spec), host, path)) for spec in specs)
+    served = ((spec["Name"], find_guards(build_guard_table(spec), host, path)) for spec in specs)
     return sorted({name for name, guards in served if guards is not None and needed - guards.keys()})

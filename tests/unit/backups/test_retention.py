@@ -159,7 +159,9 @@ async def lowered():
 async def test_a_lower_keep_applies_after_a_week(lowered):
     await lowered.pass_time(6 * DAY)
     assert len(lowered.snapshots["db"]) == 6
-    assert "from daily=30 to daily=2. The new retention deletes backups from 2030-01-13" in await lowered.type("backups db")
+    assert "from daily=30 to daily=2. The new retention deletes backups from 2030-01-13" in await lowered.type(
+        "backups db"
+    )
     await lowered.pass_time(DAY)
     assert len(lowered.snapshots["db"]) == len(lowered.far["db"]) == 2
 

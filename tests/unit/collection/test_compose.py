@@ -476,6 +476,19 @@ def test_a_service_with_data_stays_on_its_host_and_never_runs_twice(folder, body
     assert folder.found.desired["steps"]["web"]["stays"] is stays
 
 
+@pytest.mark.parametrize(
+    ("body", "order"),
+    [
+        ("deploy: {update_config: {order: stop-first}}", "stop-first"),
+        ("deploy: {update_config: {order: stop-first}, rollback_config: {delay: 1s}}", "stop-first"),
+        ("deploy: {update_config: {order: stop-first}, rollback_config: {order: start-first}}", "start-first"),
+        ("deploy: {update_config: {order: start-first}}\nvolumes: [data:/data]", "stop-first"),
+    ],
+)
+def test_a_rollback_inherits_only_the_order_stop_first(folder, body, order):
+    assert folder.web(body)["rollback_config"]["order"] == order
+
+
 def test_dependencies_become_a_label_and_jobs(folder):
     found = folder.compose("""
         services:

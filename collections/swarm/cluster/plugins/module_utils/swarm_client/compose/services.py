@@ -78,6 +78,7 @@ def _choose_rollout_defaults(key: str, params: Entry) -> Entry:
         or params["reservations"]["generic"]
         or params["devices"]
         or params["gpus"]
+        or params.get("update_config", {}).get("order") == "stop-first"  # a rollback inherits it
     )
     order = {"order": "stop-first" if exclusive else "start-first"}
     may_exit = (params["restart_config"] or {}).get("condition") == "none"  # an update counts any exit as a failure

@@ -240,3 +240,12 @@ async def test_the_advised_commands_leave_no_change(shop, team):
         await shop(f"env set {name}=0{option}")
     told = await shop("deploy")
     assert "no changes" in told and "base counts" not in told
+
+
+async def test_a_variable_is_reported_once_even_if_its_name_is_a_word_of_another_refusal(shop, team):
+    team.commit(environment={"PW": "$PW", "MODE": "${env:-dev}"})
+    team.enter("admin", "PW=hunter1\nenv=prod")
+    await shop("deploy")
+    team.enter("colleague")
+    told = await refuse(shop)
+    assert "got env from" in told and "would empty PW" in told and "got PW from" not in told

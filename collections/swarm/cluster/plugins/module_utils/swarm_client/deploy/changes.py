@@ -128,6 +128,7 @@ class Plan:
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
+    lost_variables: set[str] = field(default_factory=set)  # those that the refusals already name
     confidential: dict[str, str] = field(default_factory=dict, repr=False)  # stored values to keep out of quoted logs
 
     @property

@@ -186,13 +186,10 @@ def _compare_values(
     desired: Desired, origin: Json, state: State, plan: Plan, read_kept: ReadKept
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the fact, the remedy and the flag for each input. A fact without a flag is only a warning."""
-    earlier = [text for text in plan.refusals if ALLOW_EMPTY in text]
-    earlier += [text.partition(" would empty ")[2] for text in plan.refusals]
-    told = set(re.findall(r"\w+", " ".join(earlier)))
     places: dict[tuple[str, str, str], list[str]] = {}
     kept: dict[str, Json] = {}
     for difference in Comparison(desired, origin, state, plan).find_differences():
-        is_told = difference.now == NOWHERE and inputs.split_entry(difference.name)[0] in told
+        is_told = difference.now == NOWHERE and inputs.split_entry(difference.name)[0] in plan.lost_variables
         if is_told or not (reason := _explain_difference(difference, origin)):
             continue
         if not kept and state.history[-1]["Kept"]:

@@ -38,8 +38,9 @@ def find_refusals(desired: Desired, state: State, options: Options, plan: Plan) 
             if own.startswith(STAND_IN_HEADER):  # `swarm env rm` may delete the others
                 own = own.partition(f"\n{OWN_HEADER}\n")[2]
             lost = sorted(read_entries(own).keys() - read_entries(text).keys())
-            if names := ", ".join(name for name in lost if not name.startswith("COMPOSE_")):
-                fact = f"the {part} would lose {names}, which the cluster does not store"
+            if names := [name for name in lost if not name.startswith("COMPOSE_")]:
+                plan.lost_variables.update(names)
+                fact = f"the {part} would lose {', '.join(names)}, which the cluster does not store"
                 yield desired.prefix_place(
                     short, "Mounts", f"{fact}. Run `swarm env import FILE`, or deploy with {ALLOW_EMPTY}."
                 )

@@ -47,6 +47,7 @@ def review_variables(desired: Desired, state: State, options: Options, plan: Pla
     if options.allow_empty:
         return []
     emptied = {short: _find_emptied_variables(short, desired, state, plan) for short in plan.services}
+    plan.lost_variables.update(*emptied.values())
     losses = list(facts.get("emptied", ()))
     losses += [
         desired.prefix_place(short, "Env", f"the deployment would empty {', '.join(it)}")

@@ -205,8 +205,10 @@ def _review_env_files(desired: Desired, state: State, plan: Plan) -> None:
     for short, step in desired.steps.items():
         spec = state.find_spec(short) or read(state.departed.get(state.to_full_name(short)), "Spec")
         deployed = {it.partition("=")[0] for it in read(spec, "TaskTemplate.ContainerSpec.Env") or []}
-        lost = ", ".join(sorted(deployed - set(desired.services[short].get("env") or ())))
+        lost_names = deployed - set(desired.services[short].get("env") or ())
+        lost = ", ".join(sorted(lost_names))
         for text in step.get("blank_env_files", ()) if lost else ():
+            plan.lost_variables.update(lost_names)
             plan.refusals.append(f"{text}, and the service would lose {lost}. Fill it, or deploy with {ALLOW_EMPTY}.")
         for text in step.get("replaced_env_files", ())[:1] if lost else ():  # `swarm env rm` looks the same
             plan.warnings.append(

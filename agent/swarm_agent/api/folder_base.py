@@ -63,7 +63,7 @@ def _list_images(view: Reader, stack: str, path: str) -> list[str]:
 
 async def _read_listings(engine: EngineHttp, image: str) -> bytes:
     """Return an image's listings, or b"". An engine reads files only from a container, which need not start."""
-    name, body = COPY + secrets.token_hex(), {"Image": image, "Cmd": ["none"], "Labels": {COPY_OF: "listings"}}
+    name, body = COPY + secrets.token_hex(), {"Image": image, "Cmd": ["none"], "Labels": {COPY_OF: LISTINGS}}
     try:
         await engine.ask("POST", "/containers/create", {"name": name}, body)
         try:

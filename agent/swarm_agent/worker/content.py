@@ -183,7 +183,10 @@ class ContentCopies:
                 await self._engine.remove(holder.id)
 
     async def renew_holders(self) -> None:
-        """Replace the holders that an agent before 0.7 has left."""
+        """Replace the holders that an agent before 0.7 has left, and remove the containers that a crash has left
+        while api/folder_base.py read listings. They would keep their images on the disk."""
+        for reader in await self._engine.list_containers([f"{COPY_OF}={content_listings.LISTINGS}"]):
+            await self._engine.remove(reader.id)
         async with self._holding:
             for holder in await self._engine.list_containers([HOLDS]):
                 if delays_shutdown(holder.command):

@@ -18,7 +18,7 @@ from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.project_folders import CONTENT_ROOT
 
 from .merged_volume import LARGEST_LISTING
-from .trees import Tree
+from .trees import Tree, is_reserved
 
 LISTINGS = "listings"
 
@@ -55,4 +55,4 @@ def combine_listings(listings: Tree, layers: int) -> Listing:
         text = listings.read(name, room)
         room -= len(text)
         files |= msgspec.json.decode(text, type=_LayerListing).files
-    return msgspec.convert({path: entry for path, entry in files.items() if entry}, Listing)
+    return msgspec.convert({path: entry for path, entry in files.items() if entry and not is_reserved(path)}, Listing)

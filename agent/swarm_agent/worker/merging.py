@@ -8,7 +8,6 @@ and so does its base. The next merge then finds the same conflict.
 from __future__ import annotations
 
 import hashlib
-import posixpath
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -84,7 +83,7 @@ def merge(base: Mapping[str, str], wanted: Mapping[str, str], folder: Folder, or
 
 
 def _parents(path: str) -> Iterator[str]:
-    while path := posixpath.dirname(path):
+    while path := path.rpartition("/")[0]:  # with dirname, an absolute path would never end the loop
         yield path
 
 

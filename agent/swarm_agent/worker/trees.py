@@ -33,6 +33,11 @@ def shown(path: str) -> str:
     return unquote_to_bytes(path).decode(errors="replace")
 
 
+def is_reserved(path: str) -> bool:
+    """Return whether the agent uses this path for a file of its own."""
+    return path == RECORD or path.rpartition("/")[2] == _UNFINISHED
+
+
 def _parts(path: str) -> list[str]:
     parts = os.fsdecode(unquote_to_bytes(path)).split("/")
     if any(part in ("", ".", "..") or "\0" in part for part in parts):
@@ -91,7 +96,7 @@ class Tree:
             for name in (*sorted(names), *folders):
                 path = quote(os.fsencode(os.path.relpath(os.path.join(folder, name), self.root)))
                 with contextlib.suppress(FileNotFoundError):
-                    if path != RECORD and name != _UNFINISHED:
+                    if not is_reserved(path):
                         yield path, os.lstat(name, dir_fd=descriptor)
 
     def paths(self, below: str = "") -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 import base64
 import io
+import json
 import os
 
 import pytest
@@ -56,3 +57,18 @@ def test_a_wrong_listing_changes_no_file_of_a_volume(tmp_path):
     with pytest.raises(OSError, match="does not have the file"):
         MergedVolume(volume).bring("web", Mount(), Tree(tmp_path), {"page": "644:f" + "0" * 32}, None)
     assert not any(volume.iterdir())
+
+
+def test_an_absolute_path_in_a_listing_does_not_hang_the_client():
+    assert plan_layer([BASE._replace(files=FILES | {"/a": "644:f1"})], FILES, SIZES) == ([], list(FILES))
+
+
+def test_an_absolute_path_in_a_listing_does_not_hang_a_merge(tmp_path):
+    with pytest.raises(OSError, match="does not have the file"):
+        MergedVolume(tmp_path).bring("web", Mount(), Tree(tmp_path), {"/a": "755:d"}, None)
+
+
+@pytest.mark.parametrize("path", [".swarm-files", "d/.swarm-files.new"])
+def test_a_listing_leaves_out_the_agents_own_files_as_a_copy_does(tmp_path, path):
+    (tmp_path / "0.json").write_text(json.dumps({"Files": {"d": "755:d", path: "644:f" + "0" * 32}}))
+    assert combine_listings(Tree(tmp_path), 1) == {"d": "755:d"}

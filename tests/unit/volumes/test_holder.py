@@ -146,3 +146,9 @@ async def test_a_container_that_ended_while_the_engine_could_not_write_uses_no_v
     assert await volumes.running_on({"full"}) == []
     daemon.docker("start", container)
     assert await volumes.in_use({"full"}) == {"full"}
+
+
+async def test_a_container_that_was_reading_listings_at_a_crash_is_removed(daemon, engine) -> None:
+    await engine.create("swarm-copy-00", {"Image": IMAGE, "Cmd": ["none"], "Labels": {COPY_OF: "listings"}})
+    await ContentCopies(engine, list, None).renew_holders()
+    assert not daemon.docker("ps", "-aq")

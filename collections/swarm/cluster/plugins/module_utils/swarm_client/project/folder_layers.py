@@ -68,7 +68,8 @@ def plan_layer(
     replaced = (path for path in paths if present.get(path) and path in wanted)
     changes_type = any(_is_folder(present[path]) != _is_folder(wanted[path]) for path in replaced)
     size = sum(layer.size for layer in kept) + sum(sizes.get(path, 0) for path in paths)
-    if changes_type or size >= MOST_GROWTH * sum(sizes.values()):
+    is_damaged = any(map(posixpath.isabs, paths))
+    if changes_type or is_damaged or size >= MOST_GROWTH * sum(sizes.values()):
         return [], sorted(wanted)
     for path in list(paths):  # an engine gives its own mode to a folder that the layer leaves out
         while path := posixpath.dirname(path):

@@ -47,7 +47,8 @@ def page() -> str:
     for place, shape in {"a service": SERVICE, "the top level": FILE}.items():
         for path, key, in_stacks in keys(shape):
             title = TITLES[None if key.support is KeySupport.USED and not key.text else key.support]
-            sections[title] += f"| `{path}` | {place} | {key.text} | {'' if in_stacks else 'no effect'} |\n"
+            stack_note = "" if in_stacks else "no effect in a stack file"
+            sections[title] += f"| `{path}` | {place} | {key.text} | {stack_note} |\n"
     return HEAD + "".join(f"\n## {title}\n\n{table}" for title, table in sections.items())
 
 

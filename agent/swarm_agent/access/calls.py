@@ -247,12 +247,14 @@ def require(key: AccessKey, method: str, path: str) -> tuple[Call, str]:
     """Like `find`, for a call that the key may make. `path` is decoded. Raises Forbidden, and BadRequest for a path
     that another program could read as a different one."""
     if not (path.isprintable() and _PLAIN_PATH.fullmatch(path)):
-        raise BadRequest(f"the path {path[:200]!r} has an empty part, dots, or a character that no name has")
+        raise BadRequest(f"the path {path[:200]!r} has an empty part, dots, or a character that is not allowed")
     found = find(method, path)
     if found is None or NEEDS[found[0]] is ADMINISTRATOR:
         raise administrators_only(key, f"{method} {path[:200]}")
     if key.grant.role not in NEEDS[found[0]].value:
-        raise Forbidden(f"this needs the role deploy, and the access key {key.name} has the role {key.grant.role}")
+        raise Forbidden(
+            f"this request needs the role deploy, but the access key {key.name} has the role {key.grant.role}"
+        )
     return found
 
 

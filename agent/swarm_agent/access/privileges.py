@@ -176,7 +176,9 @@ def check_new_allow(entry: str) -> None:
         raise InvalidArgument(f"cannot allow {entry!r:.100}: wildcards do not work here; write the exact name")
     # A volume plugin may take options in the name, as in size=3,name=data.
     if "," in (value.partition("=")[0] if kind.startswith("volume") else value):
-        raise InvalidArgument(f"cannot allow {entry!r:.100}: a name has no comma; allow each KIND=VALUE separately")
+        raise InvalidArgument(
+            f"cannot allow {entry!r:.100}: a name must not contain a comma; allow each KIND=VALUE separately"
+        )
 
 
 def is_root(entry: str) -> bool:

@@ -66,7 +66,7 @@ class HostImage(Object, frozen=True):
     size: int = always(int)
     error: str = ""
     volumes: list[str] | None = None  # the folders that it declares with VOLUME; only in an answer about one image
-    spare: bool = False  # the host is up and keeps a spare of it; likewise
+    spare: bool = False  # the host is up and keeps a spare copy of it; likewise
     postgres: list[str] | None = None  # those of its variables that describe a PostgreSQL server; likewise
 
 

@@ -135,7 +135,10 @@ def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
         raise Conflict(f"volume {volume.name} has no backup with that job id")
     others = [it for it in entry.backups if (it.volume, it.job) != (volume.name, request.job)]
     if len(others) >= MOST_BACKUPS:
-        raise Conflict(f"the history can record at most {MOST_BACKUPS} backups of a deployment")
+        raise Conflict(
+            f"one deployment can record at most {MOST_BACKUPS} volume backups in the history; "
+            "use the label swarm.backup.before for fewer volumes"
+        )
     before = to_one_line(request.before, _LONGEST)
     backup = DeploymentBackup(volume=volume.name, job=request.job, before=before, snapshot=stored)
     return tx.update(replace(entry, backups=[*others, backup]))

@@ -201,7 +201,8 @@ def ask(name: str, kind: str, port: int) -> list[RR]:
         return list(DNSRecord.parse(packet).rr)
     except (OSError, DNSError) as error:
         raise ClientError(
-            f"no answer from {DNS_SERVER} port {port}: {error}; is this host in a cluster, and the agent running?"
+            f"no answer from {DNS_SERVER} port {port}: {error}; "
+            "check with `swarmctl status` that the agent runs and that this host is in a cluster"
         ) from None
 
 

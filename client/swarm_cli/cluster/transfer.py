@@ -77,7 +77,7 @@ def add_commands(actions: Commands) -> None:
 def _require_level(client: Client) -> None:
     if (level := client.get("/swarm-agent/v1/level").get("Cluster", 0)) < V0_6:
         raise ClientError(
-            f"this needs feature level {V0_6}, but the cluster has level {level}", remedy="upgrade all hosts"
+            f"this command needs feature level {V0_6}, but the cluster has level {level}", remedy="upgrade all hosts"
         )
 
 

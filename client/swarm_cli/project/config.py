@@ -47,7 +47,7 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
             output.aside("The cluster's variables were not read; --stored reads them.")
     services = dict(project.document["services"].items())
     for name in (it for it in options.services if it not in services):
-        raise ClientError(f"the project has no active service {name}; it has {', '.join(services)}")
+        raise ClientError(f"the project has no service {name} in its active profiles; it has {', '.join(services)}")
     services = {name: services[name] for name in options.services or services}
     document = {"name": "", **project.document.to_plain()} | {"name": project.name}
     document["services"] = {name: _without_empty(node.to_plain()) for name, node in services.items()}

@@ -110,7 +110,9 @@ def _ask(name: str, allow_empty: bool, output: Output) -> str:
             raise ClientError(f"the value of {name} is over the limit of {limits.VARIABLE_VALUE.most:,} bytes")
         value = data.decode(errors="surrogateescape")
     if not value.strip() and not allow_empty:
-        raise ClientError(f"the value of {name} is empty", remedy="check its source, or use --allow-empty")
+        raise ClientError(
+            f"the value of {name} is empty", remedy="check the file or command that supplies it, or use --allow-empty"
+        )
     if value.endswith("\n") and value.count("\n") == 1:
         output.warn([f"the value of {name} ends with a line break, which is kept; printf adds none, but echo does"])
     return value

@@ -49,7 +49,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def _no_ports(_text: str) -> None:
-    raise argparse.ArgumentTypeError("a run publishes no ports; for a project's name, put -p before `run`")
+    raise argparse.ArgumentTypeError("`swarm run` cannot publish ports; for a project's name, put -p before `run`")
 
 
 def run(session: Session, options: argparse.Namespace, output: Output) -> int:

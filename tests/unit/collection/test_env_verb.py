@@ -54,7 +54,7 @@ async def test_a_piped_value_keeps_every_byte_and_no_list_shows_it(shop, monkeyp
     [
         ("KEY", b"", "is empty"),
         ("KEY", b"\n", "is empty"),
-        ("KEY", b"hunter\0", "zero byte"),
+        ("KEY", b"hunter\0", "NUL"),
         ("KEY", b"hunter\xff", "not UTF-8"),
         pytest.param("KEY", b"h" * (limits.VARIABLE_VALUE.most + 1), "over the limit", id="large"),
         ("KEY hunter", b"", "one NAME alone"),

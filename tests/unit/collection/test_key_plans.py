@@ -151,7 +151,7 @@ async def test_a_wrong_stack_or_role_is_the_only_error(swarm_as_ci, upgraded, pr
         assert await swarm_as_ci(f"{verb} -p blog") == (1, "error: the access key ci is for stack shop, not for blog\n")
     await change_grant(upgraded, role="view")
     for verb in ("deploy", "restart", "rollback"):
-        refusal = "error: this needs the role deploy, and the access key ci has the role view\n"
+        refusal = "error: this request needs the role deploy, but the access key ci has the role view\n"
         assert await swarm_as_ci(f"{verb} -p shop") == (1, refusal)
 
 

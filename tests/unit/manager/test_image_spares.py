@@ -202,7 +202,7 @@ async def test_a_deployment_fails_if_the_copy_does_not_end(world):
     await world.found()
     world.failing["b"] = ""
     await world.settle()
-    with pytest.raises(ClientError, match=r"do not yet keep the image app:1 \(waiting for b\)"):
+    with pytest.raises(ClientError, match=r"a spare copy of the image app:1 \(waiting for b\)"):
         world.deployment_says()
     await world.change("a", status=DOWN)
     await world.settle()

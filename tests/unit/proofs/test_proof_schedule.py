@@ -93,7 +93,7 @@ async def test_a_proof_that_never_starts_becomes_a_problem(bench):
     assert bench.proofs().problem == ""
     await bench.wait(2 * HOUR)
     assert bench.proofs().state == "overdue"
-    assert "no host can prove the backup of db" in bench.proofs().problem
+    assert "no host can run the proof (restore test) of db" in bench.proofs().problem
 
 
 async def test_a_new_leader_takes_the_result_only_from_the_proofs_host(bench):

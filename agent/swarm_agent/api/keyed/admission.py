@@ -30,4 +30,4 @@ def admit(view: Reader, key_id: str, now: str) -> AccessKey:
 def confirm(view: Reader, key: AccessKey, now: str) -> None:
     """Raise KeyRefused unless an admitted key may still do the same."""
     if admit(view, key.id, now).grant != key.grant:
-        raise KeyRefused(f"the grant of the access key {key.name} has just changed; try again")
+        raise KeyRefused(f"the permissions of the access key {key.name} have just changed; try again")

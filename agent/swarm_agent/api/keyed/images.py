@@ -123,7 +123,7 @@ async def pull(context: KeyedContext) -> Stream:
     reference = image_reference(context.request.query.get("fromImage", ""))
     await _require(context, reference)
     if not digest_in(reference):
-        raise BadRequest("an access key pulls an image only by its digest")
+        raise BadRequest("an access key may pull an image only by its digest")
     is_new = await find(context.engine, reference) is None
 
     async def progress() -> AsyncGenerator[bytes, None]:
@@ -164,7 +164,7 @@ async def tag(context: KeyedContext) -> Response:
     wanted = {key: context.request.query.get(key, "") for key in ("repo", "tag")}
     info = await _own_build(context, context.term)
     if not _is_own_tag(context, f"{wanted['repo']}:{wanted['tag']}") or not _TAG.fullmatch(wanted["tag"]):
-        raise Forbidden(f"the access key {context.key.name} names images only in swarm-build/STACK")
+        raise Forbidden(f"the access key {context.key.name} may tag images only in swarm-build/STACK")
     await context.engine.ask("POST", f"/images/{info.id}/tag", wanted)
     return Response(status=201)
 

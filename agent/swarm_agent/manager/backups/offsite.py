@@ -139,7 +139,7 @@ def disable_copy(tx: Tx, rng: random.Random) -> None:
 def _forget_copies(tx: Tx) -> None:
     for state in tx.all(BackupState):
         if state.job is not None and state.job.offsite and not state.job.committed:
-            raise Conflict(f"a {state.job.action} reads the off-site copy; try again afterwards")
+            raise Conflict(f"a {state.job.action} is reading the off-site copy; try again afterwards")
         if state.offsite is not None:
             tx.update(replace(state, offsite=None))
 

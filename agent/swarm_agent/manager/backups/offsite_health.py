@@ -101,7 +101,10 @@ def _judge_copy(view: Reader, setting: Offsite, state: BackupState, now: int) ->
             "data; turn the off-site copy off in one cluster, and run swarm offsite resume in the other"
         )
     if state.id == STATE and state.failure is not None and offsite_steps.needs_state_backup(view, state):
-        return "failed", f"it needs a new state backup, which failed: {state.failure.error}"
+        return (
+            "failed",
+            f"the off-site copy needs a new backup of the cluster state, but that backup failed: {state.failure.error}",
+        )
     if offsite_steps.is_lacking(view, state):
         since = copy.behind_since or state.updated_at
         if now > parse_rfc3339(since) + (GRACE_WHILE_RUNNING if copy.job is not None else GRACE):

@@ -206,7 +206,8 @@ def _explain_missing_backup(view: Reader, volume: Volume, snapshot: Snapshot | N
         return f"it has no backup, because the cluster knows of no label {REPOSITORY} for it"
     if snapshot is None:
         search = findings.get_current_search(view, state, volume)
-        return "it has no backup of its current data" + (f" in {findings.describe_places(search)}" if search else "")
+        searched = f" in {findings.describe_places(search)}" if search else ""
+        return f"no backup of the volume's current data was found{searched}"
     lack = f"its newest backup, of {snapshot.time[:19]}Z, is a dump, which only the database's own tool can load"
     files = findings.find_newest_backup(
         state, volume, (it for it in findings.list_readable_backups(view, state, volume) if not it.dump)

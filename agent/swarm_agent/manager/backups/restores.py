@@ -176,7 +176,9 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
         return recovery.find_ready_node(tx, recovery.NewOwners(tx, parse_rfc3339(tx.now)).choose(volume, wanted))
     node = recovery.find_ready_node(tx, request.node or volume.node_id)
     if node.id != volume.node_id:
-        raise Conflict(f"volume {volume.name} is restored on its owner, {volume.hostname}; move it first, or use --to")
+        raise Conflict(
+            f"volume {volume.name} can only be restored on its owner, {volume.hostname}; move it first, or use --to"
+        )
     return node
 
 

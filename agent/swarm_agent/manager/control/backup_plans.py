@@ -176,8 +176,9 @@ def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
         raise ValueError("the service has no named volume to back up")
     if plan.command and len(mounts) > 1:
         raise ValueError(
-            f"the output of {backup_labels.COMMAND} is the backup of one volume, but the service has {len(mounts)}; "
-            f"name that volume's path in {backup_labels.VOLUMES}"
+            f"the output of {backup_labels.COMMAND} is the backup of one volume, "
+            f"but the service has {len(mounts)} volumes; "
+            f"put the path of the dumped volume in {backup_labels.VOLUMES}"
         )
 
 

@@ -63,7 +63,10 @@ def _check_no_other_reboot(tx: Tx) -> None:
     """Two users may each have found that the cluster can spare one host."""
     for other in tx.all(Node):
         if reboots.LABEL in other.spec.labels:
-            raise FailedPrecondition(f"the reboot of {other.description.hostname or other.id} has not ended")
+            raise FailedPrecondition(
+                f"the reboot of {other.description.hostname or other.id} has not ended; wait for it, "
+                "or see swarm host ls if it was interrupted"
+            )
 
 
 def _end_reboot(tx: Tx, node: Node, spec: NodeSpec) -> NodeSpec:

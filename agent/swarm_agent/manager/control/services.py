@@ -267,7 +267,8 @@ def _check_networks(view: Reader, spec: ServiceSpec) -> None:
         raise InvalidArgument(f"network {alone} cannot be combined with other networks; remove it or the others")
     if alone is not None and ports.needs_ingress(spec.endpoint_spec):
         raise InvalidArgument(
-            f"ports cannot be published in ingress mode on network {alone}: remove the ports or the network"
+            f"ports cannot be published in ingress mode on network {alone}, "
+            "because its containers cannot also join the ingress network; remove the ports, or use an overlay network"
         )
 
 

@@ -32,7 +32,7 @@ def change(tx: Tx, stack: str, request: VariableChanges) -> list[VariableRecord]
     """Change the variables, and return the records for their history. Raises BadRequest, FailedPrecondition."""
     levels.require(tx, V0_7, "a stored variable")
     if not _STACK.fullmatch(stack):
-        raise BadRequest("a stack's name has up to 63 letters, digits, hyphens and underscores")
+        raise BadRequest("a stack's name may have only up to 63 letters, digits, hyphens and underscores")
     for name, value in request.set.items():
         _check(name, value)
     removed = set(request.remove)
@@ -62,11 +62,11 @@ def change(tx: Tx, stack: str, request: VariableChanges) -> list[VariableRecord]
 
 def _check(name: str, value: VariableValue) -> None:
     if not _NAME.fullmatch(name):
-        raise BadRequest(f"a variable's name has 1 to {_LONGEST} letters, digits and _ . - [ ]")
+        raise BadRequest(f"a variable's name must consist of 1 to {_LONGEST} letters, digits and _ . - [ ]")
     if name.startswith("COMPOSE_"):
         raise BadRequest(f"{name} cannot be stored: it is a setting of the machine that deploys")
     if "\0" in value.data:
-        raise BadRequest(f"the value of {name} has a zero byte, which no variable can hold; encode it with base64")
+        raise BadRequest(f"the value of {name} has a NUL character, which no variable can hold; encode it with base64")
     _require(limits.VARIABLE_VALUE, len(value.data.encode()), f"variable {name}")
 
 

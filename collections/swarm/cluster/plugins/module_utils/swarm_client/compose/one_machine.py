@@ -58,7 +58,10 @@ def warn_about_sockets(services: Node, findings: Findings) -> None:
     for service in on_the_socket:
         is_placed = service["deploy"]["mode"].value == "global" or service["deploy"]["placement"]["constraints"]
         for item in _list_socket_mounts(service) if sites or not is_placed else ():
-            findings.warn(item, f"the socket lists only the containers of one host. {remedy}")
+            findings.warn(
+                item,
+                f"the mounted Docker socket lists only the containers of one host, not of the whole cluster. {remedy}",
+            )
     for site in sites:
         advice.warn_about_gaps(site, services[site.name], findings)
 

@@ -41,7 +41,7 @@ def decode_text(data: bytes, file: str) -> str:
         line = data.count(b"\n", 0, error.start) + 1
         raise ComposeError(f"{file}:{line}: the text is not UTF-8; save the file as UTF-8") from None
     if "\0" in text:
-        raise ComposeError(f"{file}: the file contains zero bytes; save it as UTF-8")
+        raise ComposeError(f"{file}: the file contains NUL characters, so it may be UTF-16 or binary; save it as UTF-8")
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
@@ -121,7 +121,9 @@ class _Builder:
         if tag in (RESET, OVERRIDE):
             here = replace(here, tag=tag)
         elif tag not in ("", "!") and not tag.startswith(_STANDARD):
-            raise here.make_error(f"unknown tag {tag}; put the value in quotes, or use {RESET} or {OVERRIDE}")
+            raise here.make_error(
+                f"unknown YAML tag {tag}; put a value that starts with ! in quotes, or use {RESET} or {OVERRIDE}"
+            )
         if isinstance(event, yaml.ScalarEvent):
             typed = (not event.style and tag not in ("!", f"{_STANDARD}str")) or tag.endswith((":int", ":bool"))
             return replace(here, value=parse_scalar(event.value) if typed else event.value, text=event.value)

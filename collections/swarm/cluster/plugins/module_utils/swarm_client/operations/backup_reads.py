@@ -44,7 +44,10 @@ class Reading:
                     raise ClientError(data.decode(errors="replace"))
                 elif data:
                     self._tell(data.decode(errors="replace"))
-        raise ClientError("the connection was lost before the end of the answer")
+        raise ClientError(
+            "the connection to the cluster was lost while the backup was being read, so the output may be incomplete",
+            remedy="run the command again",
+        )
 
     def await_result(self) -> Json:
         """Wait for the end of a request that sends no data."""

@@ -59,9 +59,10 @@ def await_proof(jobs: Jobs, name: str, run: str) -> Proof:
             return parse_answer(Proof, last)
         if running.get("ID") != run:
             raise ClientError(
-                "the proof's result is not known; the volume or its repository has changed", remedy=remedy
+                "the result of the proof (restore test) is not known; the volume or its repository has changed",
+                remedy=remedy,
             )
         if running["Phase"] != phase:
             phase = running["Phase"]
             jobs.tell(f"{name}: {phase}")
-    raise ClientError(f"the proof of {name} has not ended after {jobs.timeout:g} s; last seen: {phase}")
+    raise ClientError(f"the proof (restore test) of {name} has not ended after {jobs.timeout:g} s; last seen: {phase}")

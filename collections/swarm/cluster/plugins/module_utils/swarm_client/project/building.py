@@ -86,7 +86,7 @@ class Building:
         manager, path = self._find_manager(), ""
         uses_key = manager.uses_key
         if uses_key and self._builder not in (None, LOCAL):
-            raise ClientError("an access key builds on this machine; leave out --builder")
+            raise ClientError("with an access key, images can only be built on this machine; leave out --builder")
         builder = LOCAL if uses_key or self._no_build else self._builder or ""
         if builder not in ("", LOCAL):
             path = self._relay.enter_context(open_host_socket(manager.client, manager.socket, builder))

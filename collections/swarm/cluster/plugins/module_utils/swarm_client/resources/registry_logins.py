@@ -80,15 +80,17 @@ def find_docker_folder() -> str:
 def read_docker_config() -> dict[str, Any]:
     """Read the docker CLI's config.json. Raises LoginError."""
     path = os.path.join(find_docker_folder(), "config.json")
+    remedy = "fix this Docker configuration file, or move it away and run docker login"
     try:
         with open(path, encoding="utf-8-sig") as file:
             config = json.loads(file.read().strip() or "{}")
     except FileNotFoundError:
         return {}
     except (OSError, ValueError) as error:
-        raise LoginError(f"cannot read {path}: {getattr(error, 'strerror', 'it is not JSON')}") from None
+        reason = getattr(error, "strerror", f"it is not JSON; {remedy}")
+        raise LoginError(f"cannot read {path}: {reason}") from None
     if not isinstance(config, dict):
-        raise LoginError(f"cannot read {path}: it is not a JSON object")
+        raise LoginError(f"cannot read {path}: it is not a JSON object; {remedy}")
     return config
 
 

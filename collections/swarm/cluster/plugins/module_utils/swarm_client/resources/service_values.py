@@ -157,7 +157,7 @@ def octal(text):
     try:
         return int(str(text), 8)
     except ValueError:
-        raise ValueError(f"{text!r} is not a mode; write it in octal digits and quotes, such as '0444'") from None
+        raise ValueError(f"{text!r} is not a file mode; write it in octal digits and quotes, such as '0444'") from None
 
 
 def deep_canonical(value):

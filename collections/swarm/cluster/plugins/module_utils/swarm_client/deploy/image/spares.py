@@ -40,7 +40,8 @@ def await_spares(
         images = image_copies.await_copies(client, timeout - PATIENCE, is_busy, stack=state.stack)
     if busy := list(filter(is_busy, images)):
         raise ClientError(
-            f"the services are deployed, but after {timeout:g} s two hosts do not yet keep {_format_images(busy)} "
+            "the services are deployed, "
+            f"but after {timeout:g} s fewer than two hosts have a spare copy of {_format_images(busy)} "
             f"({busy[0]['Reason'] or 'waiting for the managers'}). The cluster continues to copy; "
             f"see `swarm image copies`."
         )

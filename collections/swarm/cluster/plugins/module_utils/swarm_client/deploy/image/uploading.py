@@ -21,7 +21,9 @@ def count_present_layers(client: Client, stack: str, diff_ids: Sequence[str]) ->
         return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
     except ApiError as error:
         if error.status == 404:
-            raise ClientError("image uploads need version 0.7 or later on the manager; upgrade the cluster") from None
+            raise ClientError(
+                "image uploads need agent release 0.7 or later on the manager; upgrade the cluster"
+            ) from None
         raise
 
 

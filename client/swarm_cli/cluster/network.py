@@ -171,7 +171,10 @@ def dns(client: Client, console: Console, name: str, type: str) -> None:
     except SettingsError as error:
         raise ClientError(str(error)) from None
     if not port:
-        raise ClientError("cannot look up names on this host: dns_port is 0 in the agent's settings")
+        raise ClientError(
+            "cannot look up names on this host: dns_port is 0 in the agent's settings",
+            remedy="remove dns_port from swarm_agent_settings in the inventory, and run `swarm init`",
+        )
     names, kind = questions(client, name, type)
     records = [record for one in names for record in ask(one, kind, port)]
     if not records:

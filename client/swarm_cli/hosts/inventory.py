@@ -17,6 +17,7 @@ FIREWALL_VARIABLES = ("swarm_firewall", "swarm_router_firewall")
 _OF_THE_MACHINE = re.compile(r"ansible_\w+|(swarm_)?cluster_(ssh_|data_path_)?address")
 
 _PLACEHOLDER = "place of a moved host"
+_BLOCK_STYLE = "this command can edit only YAML with one key on each line, without braces or aliases"
 
 _NEW = """\
 ---
@@ -66,10 +67,10 @@ def without_host(text: str, name: str) -> str:
         for _key, hosts in _entries(body, "hosts"):
             for key, _variables in _entries(hosts, name):
                 if hosts.flow_style:
-                    raise ValueError(f"line {key.start_mark.line + 1} is not in YAML's block style")
+                    raise ValueError(f"line {key.start_mark.line + 1}: {_BLOCK_STYLE}")
                 gone.update(range(key.start_mark.line, _end(lines, key)))
     if not gone:
-        raise ValueError(f"{name} has no entry of its own")
+        raise ValueError(f"the inventory does not list the host {name} on a separate line")
     text = "".join(line for number, line in enumerate(lines) if number not in gone)
     _parse(text)  # another host may have used an anchor of this one
     return text
@@ -83,7 +84,7 @@ def moved(text: str, name: str, source: str, target: str) -> str:
     block_lists = [hosts for group, hosts in lists if group == source and not hosts.flow_style]
     old = [key for hosts in block_lists for key, _ in _entries(hosts, name)]
     if not old:
-        raise ValueError(f"{name} has no entry of its own in the group {source}")
+        raise ValueError(f"the inventory's group {source} does not list the host {name} on a separate line")
     [new] = (key for _group, hosts in lists for key, _ in _entries(hosts, _PLACEHOLDER))
     own = range(old[0].start_mark.line, _end(lines, old[0]))
     entry = textwrap.dedent("".join(lines[number] for number in own))
@@ -102,7 +103,7 @@ def with_successor(text: str, old: str, name: str, variables: Mapping[str, str |
         for _key, hosts in _entries(body, "hosts"):
             for key, own in _entries(hosts, old):
                 if hosts.flow_style or own.start_mark.index < key.end_mark.index or _entries(own, "<<"):
-                    raise ValueError(f"line {key.start_mark.line + 1} is not in YAML's block style, or has an alias")
+                    raise ValueError(f"line {key.start_mark.line + 1}: {_BLOCK_STYLE}")
                 indent = " " * key.start_mark.column
                 inner = " " * own.start_mark.column if _entries(own) and not own.flow_style else f"{indent}  "
                 given = yaml.safe_dump(dict(variables), sort_keys=False) if variables and not edits else ""
@@ -111,7 +112,7 @@ def with_successor(text: str, old: str, name: str, variables: Mapping[str, str |
                 end = max(_end(lines, key), own.end_mark.line + 1 if getattr(own, "flow_style", False) else 0)
                 edits.append((key.start_mark.line if name == old else end, end, entry))
     if not edits:
-        raise ValueError(f"{old} has no entry of its own")
+        raise ValueError(f"the inventory does not list the host {old} on a separate line")
     for start, end, entry in sorted(edits, reverse=True):
         lines[start:end] = [entry]
     text = "".join(lines)
@@ -140,7 +141,7 @@ def _parse(text: str) -> yaml.Node:
     except yaml.YAMLError as error:
         raise ValueError(f"the result would not be YAML: {getattr(error, 'problem', error)}") from None
     if not isinstance(root, yaml.MappingNode) or root.flow_style:
-        raise ValueError("it is not in YAML's block style")
+        raise ValueError(_BLOCK_STYLE)
     return root
 
 
@@ -171,7 +172,7 @@ def _append(text: str, key: yaml.Node, value: yaml.Node, entry: dict[str, Any]) 
     lines, at = text.splitlines(keepends=True), key.start_mark.line
     found = re.fullmatch(r"( *[\w'\"]+ *:)(?: +(?:\{ *\}|null|~))?(\s+(?:#.*)?)", lines[at], re.DOTALL)
     if not found:
-        raise ValueError(f"line {at + 1} is not in YAML's block style")
+        raise ValueError(f"line {at + 1}: {_BLOCK_STYLE}")
     lines[at] = found[1] + found[2]
     depth = next((first.start_mark.column for first, _value in _entries(value)), key.start_mark.column + 2)
     lines.insert(_end(lines, key), textwrap.indent(yaml.safe_dump(entry, sort_keys=False), " " * depth))

@@ -43,7 +43,7 @@ def create(tx: Tx, token: PageToken) -> None:
     except ValueError:
         raise BadRequest(f"{token.expires_at!r} is not an RFC 3339 time") from None
     if past:
-        raise BadRequest(f"the token's expiry time {token.expires_at} is in the past")
+        raise BadRequest(f"cannot create the token: its expiry time {token.expires_at} is in the past")
     kept = valid(tx, now)
     if any(one.name == token.name for one in kept):
         raise Conflict(f"token {token.name} already exists; remove it first, or use another name")

@@ -138,7 +138,10 @@ def _mounts(container: ContainerSpec) -> None:
         if mount.target in targets:
             raise InvalidArgument(f"ContainerSpec: duplicate mount point: {mount.target}")
         if mount.type == CONTENT and not valid_image(mount.source):
-            raise InvalidArgument(f'ContainerSpec: the content "{mount.source}" is not a valid repository/tag')
+            raise InvalidArgument(
+                f"ContainerSpec: the mount at {mount.target} has the type {CONTENT}, so its source must be an image, "
+                f'but "{mount.source}" is not a valid repository/tag'
+            )
         if (files := files_of(mount)) and not valid_image(files):
             raise InvalidArgument(
                 f'ContainerSpec: the label {FILES} has "{files}", which is not a valid repository/tag'

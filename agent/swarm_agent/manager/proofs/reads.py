@@ -117,7 +117,8 @@ def _choose_hosts(view: Reader, sources: list[ReadSource], objected: Mapping[str
     if not able:
         raise Conflict(
             f"no host can read that backup of {name} ({'; '.join(refusals[:3])})",
-            remedy=f"try swarm volume restore {name} {sources[0].snapshot.id[:8]} --to NEW_VOLUME",
+            remedy="try restoring the backup into a new volume instead: "
+            f"swarm volume restore {name} {sources[0].snapshot.id[:8]} --to NEW_VOLUME",
         )
     return able[:ATTEMPTS]
 

@@ -120,7 +120,7 @@ def parse_port_range(given: str) -> range:
     """Parse PORT or FIRST-LAST."""
     match = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", given)
     if not match or not int(match[1]) <= int(match[2] or match[1]) <= 65535:
-        raise ValueError(f"{given!r} is not a port or a range of ports up to 65535")
+        raise ValueError(f"{given!r} is not a port or a range of ports up to 65535, such as 80 or 8000-8010")
     return range(int(match[1]), int(match[2] or match[1]) + 1)
 
 

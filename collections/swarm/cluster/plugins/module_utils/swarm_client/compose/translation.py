@@ -53,7 +53,9 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
         hint = f"; {', '.join(project.inactive)} need a profile" if project.inactive else ""
         raise services.make_error(f"the file declares no services{hint}")
     if not project.name:
-        raise ComposeError("cannot derive a stack name from the folder's name; set name in the compose file")
+        raise ComposeError(
+            "cannot derive a stack name from the folder's name; set the top-level key `name` in the compose file"
+        )
     _report_unsupported_keys(project)
     check_published_once(services, objects)
     needs = find_dependencies(project)

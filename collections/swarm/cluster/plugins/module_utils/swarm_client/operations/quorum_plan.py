@@ -124,8 +124,8 @@ class Survey:
                 )
             if report["State"] == "old":
                 raise Refusal(
-                    f"the manager {name} runs a release before 0.7, which cannot report without a quorum. If the "
-                    "other managers are switched off permanently, "
+                    f"the manager {name} runs a release before 0.7, so its state cannot be read without a quorum. "
+                    "Start the other managers if you can. If they are switched off permanently, "
                     "run `docker --context swarm swarm init --force-new-cluster` on one manager, "
                     f"and then {Action.REPLACE_HOST('HOST')} for each lost host."
                 )

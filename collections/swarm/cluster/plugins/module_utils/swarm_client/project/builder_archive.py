@@ -29,7 +29,7 @@ def write_upload(target: IO[bytes], configuration: bytes, layers: Iterable[IO[by
             start, magic = packed.tell(), layer.read(4)
             layer.seek(0)
             if magic == _ZSTD:
-                raise OSError("a layer is compressed with zstd; use a base image whose layers have gzip")
+                raise OSError("zstd image layers are not supported; use a base image (FROM) with gzip layers")
             if magic.startswith(_GZIP):
                 shutil.copyfileobj(layer, packed)
             else:

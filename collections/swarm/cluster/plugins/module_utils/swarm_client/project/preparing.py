@@ -88,7 +88,7 @@ def _check_linked_name(client: Client, project: Project) -> None:
     if _has_stack(client, real) and not _has_stack(client, linked):
         raise ClientError(
             f"the link {folder} names the stack {linked}, but the cluster has stack {real}, which is the folder's own "
-            f"name. Choose one with --project-name, or set name in the compose file."
+            f"name. Choose one with --project-name, or set the top-level key `name` in the compose file."
         )
 
 

@@ -44,7 +44,9 @@ class BackupList:
         until, term = read_time(term), backup_choice.read_id(term)
         try:
             if until is None and not (term or self.newest):
-                raise ValueError("there is no backup of the volume's current data")
+                raise ValueError(
+                    "there is no backup of its current data; to use a backup of replaced data, give the backup's id"
+                )
             if until is None:
                 for text in () if term else self.skipped:
                     tell(f"Warning: volume {self.volume}: {text}")

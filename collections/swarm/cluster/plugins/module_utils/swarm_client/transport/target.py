@@ -63,7 +63,10 @@ def find_target(host: str | None, context: str | None, name: str | None) -> Targ
             return Target((endpoint,))
     cluster = clusters.find_cluster(name)
     if cluster is None:
-        raise ClientError("this machine no longer remembers a current cluster", remedy="choose one with --cluster")
+        raise ClientError(
+            "no default cluster is set on this machine",
+            remedy="see `swarm cluster ls`, then add --cluster NAME or run `swarm cluster use NAME`",
+        )
     return Target(tuple(map(Endpoint, cluster.managers)), cluster)
 
 

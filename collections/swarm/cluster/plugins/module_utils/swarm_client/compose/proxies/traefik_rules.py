@@ -27,7 +27,7 @@ def parse_routes(rule: str) -> Iterator[Route]:
         if odd := matchers.keys() - {"Host", "PathPrefix", "ClientIP"}:
             raise Obstacle(f"the matcher {min(odd)}")
         if len(matchers) < len(case) or "Host" not in matchers:
-            raise Obstacle("a rule without Host, or with a repeated matcher")
+            raise Obstacle("its Traefik rule has no Host(), or joins two conditions of the same kind with &&")
         guards = {"allow": ",".join(matchers["ClientIP"])} if "ClientIP" in matchers else {}
         for path in matchers.get("PathPrefix", [""]):
             yield Route(matchers["Host"], path.removesuffix("/"), dict(guards))

@@ -14,7 +14,7 @@ from tests import durations, shares
 from tests.covers import covering
 from tests.support.checked_out import git
 
-MINUTES = 9  # of recorded time
+MINUTES = 6  # of recorded time
 LANDING = 4 * 3600
 """Seconds. On the main branch, the commits of this period count as one change."""
 

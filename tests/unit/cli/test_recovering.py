@@ -41,8 +41,8 @@ def test_a_port_that_does_not_answer_is_told_from_one_that_does(monkeypatch):
     ):
         endpoints = [Endpoint(f"ssh://127.0.0.1:{server.getsockname()[1]}") for server in (alive, full)]
         found = silence.Silence(endpoints)
-        eventually(lambda: found.of(endpoints[1]) == "no answer within 1 s", 30)
-        assert found.of(endpoints[0]) == ""
+        eventually(lambda: found.find_reason(endpoints[1]) == "no answer within 1 s", 30)
+        assert found.find_reason(endpoints[0]) == ""
 
 
 def test_no_other_manager_is_probed_during_a_slow_login():

@@ -114,6 +114,7 @@ def test_connections_survive_the_upgrade_of_each_host_in_turn(balancer: str, sta
     bed = stack.enter_context(Bed(balancer=balancer, first=FIRST, tree=previous_release()))
     deploy(bed)
     assert "1073:" in bed.hosts[0].run("ip rule")
+    guards = bed.hosts[1].run("iptables -t raw -S PREROUTING")
     ends = [(bed.client, host.address, "8080") for host in bed.hosts] + [(bed.prefix + "d1", VIP, "80")]
     held = [start(stack, namespace, HELD, address, port) for namespace, address, port in ends]
     assert all(say(link, None).startswith("c2 ") for link in held)
@@ -128,4 +129,5 @@ def test_connections_survive_the_upgrade_of_each_host_in_turn(balancer: str, sta
     bed.tree = previous_release()  # an operator may go back
     bed.restart_agent(bed.hosts[1])
     bed.update()
+    assert bed.hosts[1].run("iptables -t raw -S PREROUTING") == guards
     assert_reachable(bed)

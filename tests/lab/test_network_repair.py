@@ -56,12 +56,14 @@ def test_damage_is_repaired_during_continuous_updates(bed: Bed, remote: Containe
 
     def repaired() -> bool:
         bed.update([host])
-        return "SWARM-RAW" in host.run("iptables -t raw -S PREROUTING")
+        return "SWARM-OWN-LINKS" in host.run("iptables -t raw -S PREROUTING")
 
     assert eventually(repaired)
 
 
-@pytest.mark.parametrize("damage", ["iptables -t raw -F SWARM-RAW", "ip neigh flush dev swmesh nud permanent", "true"])
+@pytest.mark.parametrize(
+    "damage", ["iptables -t raw -F SWARM-OWN-LINKS", "ip neigh flush dev swmesh nud permanent", "true"]
+)
 def test_a_repair_is_reported_when_new_tables_arrive_before_the_check(bed: Bed, damage: str) -> None:
     host = bed.hosts[0]
     complete = host.own

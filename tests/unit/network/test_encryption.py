@@ -83,8 +83,8 @@ def test_plaintext_packets_of_an_encrypted_network_are_dropped_in_both_direction
     leaving = f"! -o {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT}:4789 -j SWARM-CLEAR"
     assert leaving in {jump.rule for jump in planned().jumps}
     assert chains["mangle", "SWARM-CLEAR"] == (f"-p udp -m udp --dport {VXLAN_PORT} -j DROP",)
-    assert chains["raw", "SWARM-UNDERLAY"][0] == chains["raw", "SWARM-RAW"][2]
-    assert chains["raw", "SWARM-RAW"][:3] == (
+    assert chains["raw", "SWARM-UNDERLAY"][0] == chains["raw", "SWARM-OWN-LINKS"][2]
+    assert chains["raw", "SWARM-OWN-LINKS"][:3] == (
         f"-i {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j RETURN",
         f"-i {WIREGUARD_LINK} -j DROP",
         f"-p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j DROP",

@@ -129,7 +129,7 @@ def test_a_balanced_packet_loses_the_mark_that_routes_it_to_this_host() -> None:
     """Regression: the kernel reroutes a packet after IPVS. The VIP's mark sent it to this host, where it was lost."""
     vip = VIP, Backends([("10.0.1.3", 0)])
     chains = balance([port(A)], [vip]).chains
-    for name in ("SWARM-MARK-OUT", "SWARM-MARKED-OUT"):
+    for name in ("SWARM-NEW-OUT", "SWARM-MARKED-OUT"):
         assert chains["mangle", name][0] == "-m ipvs --ipvs -g SWARM-CHOSEN"
     assert chains["mangle", "SWARM-CHOSEN"] == (
         "-j MARK --set-xmark 0x0/0xffff",

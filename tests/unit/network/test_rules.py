@@ -30,7 +30,7 @@ def test_a_hosts_own_traffic_passes_only_conditional_jumps(balancer: str, stage:
     assert all(jump.match for jump in jumps)
 
 
-@pytest.mark.parametrize(("chain", "way"), [("SWARM-MARK", "-i"), ("SWARM-MARK-OUT", "-o")])
+@pytest.mark.parametrize(("chain", "way"), [("SWARM-NEW-IN", "-i"), ("SWARM-NEW-OUT", "-o")])
 def test_with_ipvs_vxlan_packets_skip_the_rules_of_ports_and_vips(chain: str, way: str) -> None:
     rules = plan_host("ipvs", OFF).chains["mangle", chain]
     assert rules[1] == f"! {way} swb-+ -p udp -m udp --dport {FACTS.port} -j RETURN"

@@ -55,7 +55,7 @@ def add_guards(state: KernelState, facts: HostFacts, stage: EncryptionStage, *, 
     _prepend(
         state,
         "raw",
-        "SWARM-RAW",
+        "SWARM-OWN-LINKS",
         *(f"-i {WIREGUARD_LINK} {_to(port)} {to_host} -j RETURN" for port in accepted),
         f"-i {WIREGUARD_LINK} -j DROP",
         *drop_clear,

@@ -2,9 +2,9 @@
 
 A balancer (iptables_balancer.py or ipvs_balancer.py) turns these frontends into kernel state. It must create these
 chains, which other rules jump to: SWARM-FRONT (mangle) for incoming packets of the connections that it has balanced,
-and SWARM-REFUSE (filter) for VIPs without active tasks. It appends to SWARM-MARK and SWARM-MARK-OUT (mangle), which all
-incoming and all locally generated packets pass, and to SWARM-PRE (nat) for the first packet of a connection. It marks
-only the packets and connections that it balances (names.PUBLISHED_BIT, VIP_BIT).
+and SWARM-REFUSE (filter) for VIPs without active tasks. It adds the jumps from mangle's built-in chains, and appends to
+SWARM-PRE (nat) for the first packet of a connection. It marks only the packets and connections that it balances
+(names.PUBLISHED_BIT, VIP_BIT).
 """
 
 from __future__ import annotations

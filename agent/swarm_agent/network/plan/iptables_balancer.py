@@ -20,12 +20,11 @@ _RESTORE_PUBLISHED = (
     f"-m connmark --mark {PUBLISHED_MARK} -m conntrack --ctdir ORIGINAL "
     f"-j CONNMARK --restore-mark --nfmask {KIND_MASK:#x} --ctmask {KIND_MASK:#x}"
 )
-REFUSE_JUMP = Jump("filter", "OUTPUT", REFUSE_CHAIN, match=f"-o {BRIDGE_PREFIX}+")
 _JUMPS = (
     Jump("mangle", "PREROUTING", "SWARM-HOSTS", match=f"-i {MESH_LINK} -m conntrack --ctstate NEW"),
     Jump("mangle", "PREROUTING", "SWARM-MARKED", match=f"-m connmark ! --mark {NO_MARK}"),
     Jump("mangle", "OUTPUT", "SWARM-FRONT", match=f"-m connmark --mark {PUBLISHED_MARK}"),
-    REFUSE_JUMP,
+    Jump("filter", "OUTPUT", REFUSE_CHAIN, match=f"-o {BRIDGE_PREFIX}+"),
 )
 
 

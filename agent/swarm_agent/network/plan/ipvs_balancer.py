@@ -33,7 +33,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from .frontends import Backends, FrontendPort, Vip, cached
-from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, REFUSE_JUMP, add_network_chains, add_ports, refusals, spread
+from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, add_ports, refusals, spread
 from .names import (
     BALANCED_MASK,
     LOCAL,
@@ -83,15 +83,16 @@ _FIXED_CHAINS: dict[ChainKey, Chain] = {
     ("mangle", "SWARM-LOOPMARK"): tuple(
         f"-j {target} --set-xmark {PUBLISHED_BIT:#x}/{BALANCED_MASK:#x}" for target in ("CONNMARK", "MARK")
     ),
+    ("filter", "SWARM-TO-BRIDGES"): (f"-j {REFUSE_CHAIN}",),  # rules.py says why the jump has its own target
     ("filter", "SWARM-BALANCED"): tuple(f"-m connmark --mark {mark} -j ACCEPT" for mark in _MARKS),
 }
 _JUMPS = (
-    Jump("mangle", "PREROUTING", "SWARM-MARK", match=_NEW),
+    Jump("mangle", "PREROUTING", "SWARM-NEW-IN", match=_NEW),
     Jump("mangle", "PREROUTING", "SWARM-MARKED", match=f"{_MARKED} {_NOT_NEW}"),
-    Jump("mangle", "OUTPUT", "SWARM-MARK-OUT", match=_NEW),
+    Jump("mangle", "OUTPUT", "SWARM-NEW-OUT", match=_NEW),
     Jump("mangle", "OUTPUT", "SWARM-MARKED-OUT", match=f"{_MAYBE_OURS} {_NOT_NEW}"),
     Jump("filter", "INPUT", "SWARM-INPUT", match=_MAYBE_OURS),
-    REFUSE_JUMP,
+    Jump("filter", "OUTPUT", "SWARM-TO-BRIDGES", match=f"-o {BRIDGES}"),
     # IPVS may send by any link before the mark applies.
     Jump("filter", "OUTPUT", "SWARM-BALANCED", match=f"! -o {BRIDGES} {_MAYBE_OURS}"),
 )
@@ -137,13 +138,13 @@ def _add_entry_chains(state: KernelState) -> None:
     skips = [f"-p udp -m udp --dport {port} -j RETURN" for port in tunnel_ports]
     second_pass = "-m ipvs --ipvs -g SWARM-CHOSEN"
     to_loopback = f"-d 127.0.0.0/8 -m mark --mark {PUBLISHED_MARK} -j SWARM-LOOPMARK"
-    state.chains["mangle", "SWARM-MARK"] = (
+    state.chains["mangle", "SWARM-NEW-IN"] = (
         f"-i {MESH_LINK} -j SWARM-HOSTS",
         *(f"! -i {BRIDGES} {skip}" for skip in skips),
         f"{_MARKED} -j SWARM-MARKED",
         "-j SWARM-NEW",
     )
-    state.chains["mangle", "SWARM-MARK-OUT"] = (
+    state.chains["mangle", "SWARM-NEW-OUT"] = (
         second_pass,
         *(f"! -o {BRIDGES} {skip}" for skip in skips),
         f"{_MAYBE_OURS} -j SWARM-FRONT",

@@ -19,6 +19,9 @@ address. The links have route_localnet=1 so that ports work on 127.0.0.1; raw ru
 
 Every packet of the host passes the built-in chains of raw, mangle and filter. So the jumps from there have matches that
 keep other traffic out of our chains. The jumps of one built-in chain may stand in any order.
+
+Agents up to 0.4 recognize a jump by its target alone, and would keep our match after a downgrade. So a jump with a
+narrower match than theirs needs a target that they do not use.
 """
 
 from __future__ import annotations
@@ -55,7 +58,7 @@ so it would otherwise capture replies that must go back through the tunnel (ipvs
 """
 
 JUMPS = (
-    Jump("raw", "PREROUTING", "SWARM-RAW", match=f"-i {LINK_PREFIX}+"),
+    Jump("raw", "PREROUTING", "SWARM-OWN-LINKS", match=f"-i {LINK_PREFIX}+"),
     Jump("nat", "PREROUTING", "SWARM-PRE"),
     Jump("nat", "OUTPUT", "SWARM-PRE"),
     Jump("nat", "POSTROUTING", "SWARM-POST"),
@@ -93,7 +96,7 @@ def _raw_table(port: int, entry_hosts: list[tuple[str, int]], senders: list[str]
     check_sender = f"-p udp -m udp --dport {port} -j SWARM-PATH"
     return {
         ("raw", "SWARM-UNDERLAY"): (check_sender,),
-        ("raw", "SWARM-RAW"): (
+        ("raw", "SWARM-OWN-LINKS"): (
             check_sender,
             f"-i {BRIDGES} -j SWARM-LINKS",
             f"-i {MESH_LINK} -j SWARM-ZONES",

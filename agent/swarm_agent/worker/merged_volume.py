@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import itertools
 import secrets
+import stat
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -92,8 +93,14 @@ class MergedVolume:
         for folder in [path for path in found.conflicts if merging.content_of(self._tree.entry(path)) == FOLDER]:
             found.conflicts += [it for it in merging.written(base, self._tree, folder) if it not in base]
         changed = [path for path in found.writes if merging.content_of(wanted[path]) != FOLDER]
-        removed = [path for path in found.removals if path not in wanted]
+        removed = [file for path in found.removals for file in self._list_files(path)]
         return replace(self.state(), conflicts=found.conflicts, changed=changed, removed=removed)
+
+    def _list_files(self, path: str) -> list[str]:
+        """Return the files and links in a folder at any depth, or the path itself if it is no folder."""
+        if merging.content_of(self._tree.entry(path)) != FOLDER:
+            return [path]
+        return [inner for inner, status in self._tree.statuses(path) if not stat.S_ISDIR(status.st_mode)]
 
     def _base_for(self, wanted: Mapping[str, str], began_as: Mapping[str, str] | None) -> Listing:
         """Content has also had the files that git ignores. They now count as the task's, so that they stay."""

@@ -68,6 +68,7 @@ def test_any_edit_arrives_in_a_folder_that_no_task_has_touched(folders, edit):
     ("task", "edit", "conflict"),
     [
         ("echo mine > d/upload", "rm -r d; echo 2 > d", "d"),
+        ("echo mine > d/e/upload", "rm -r d; ln -s file d", "d"),
         ("rm -r d; ln -s ../outside d", "echo 2 > d/new", "d/new"),
         ("rm file; ln -s ../outside/file file", "echo 2 > file", "file"),
         ("rm file; mkdir file; echo mine > file/a", "echo 2 > file", "file"),
@@ -140,3 +141,12 @@ def test_a_folder_in_conflict_shows_the_tasks_files_and_stays_for_one_that_is_ke
     assert MergedVolume(folders.volume).preview(Tree(folders.project).listing()).conflicts == ["d", "d/upload"]
     folders.bring(project="d", task="d/upload")
     assert (folders.volume / "d/upload").exists()
+
+
+@pytest.mark.parametrize(
+    ("edit", "removed"),
+    [("rm -r d; ln -s file d", ["d/e/f"]), ("rm -r d; echo 2 > d", ["d/e/f"]), ("rm file; mkdir file", ["file"])],
+)
+def test_a_preview_names_the_files_that_a_change_of_type_deletes(folders, edit, removed):
+    folders.edit(edit)
+    assert MergedVolume(folders.volume).preview(Tree(folders.project).listing()).removed == removed

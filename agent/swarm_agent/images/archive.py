@@ -91,8 +91,13 @@ class EngineArchive:
 
     def present(self, diff_ids: Sequence[str]) -> int:
         """The number of an image's layers, counted from the lowest, that the engine already has in other images."""
+        try:
+            listed = self._json("/images/json")
+        except EngineRefusal as error:  # a containerd store may refuse while it deletes any image
+            log.info("cannot list the engine's images, so the transfer includes all layers: %s", error)
+            return 0
         inspected = {}
-        for image in (entry["Id"] for entry in self._json("/images/json")):
+        for image in (entry["Id"] for entry in listed):
             with contextlib.suppress(EngineRefusal):  # it was removed meanwhile
                 inspected[image] = self._inspected.get(image) or self._inspect_image(image)
         self._inspected.clear()

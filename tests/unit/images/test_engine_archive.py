@@ -46,3 +46,11 @@ def test_each_image_is_inspected_once_and_a_removed_one_does_not_count(tmp_path:
     assert archive.present(["a", "b", "d"]) == 2
     del layers["app"]
     assert archive.present(["a", "b", "d"]) == 1 and asked == ["base", "app"]
+
+
+def test_no_layer_is_omitted_while_the_engine_cannot_list_its_images(tmp_path: Path, monkeypatch) -> None:
+    def refuse(_archive: EngineArchive, _path: str) -> object:
+        raise EngineRefusal(404, "content digest sha256:0123: not found")
+
+    monkeypatch.setattr(EngineArchive, "_json", refuse)
+    assert EngineArchive(tmp_path / "engine.sock").present(["a"]) == 0

@@ -44,7 +44,8 @@ def chosen(options: argparse.Namespace) -> Cluster:
         )
     if not clusters.list_names():
         raise ClientError(
-            "this machine remembers no cluster. Create one with `swarm init`, or see `swarm cluster add`."
+            "this command needs a cluster's inventory, and this machine remembers no cluster. Add an existing cluster "
+            "with `swarm cluster add`. If you have no cluster yet, create one with `swarm init`."
         )
     raise ClientError(
         f"this command needs a cluster's inventory, but --host, SWARM_HOST, DOCKER_HOST or the Docker context selects "

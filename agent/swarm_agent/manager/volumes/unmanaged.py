@@ -127,7 +127,9 @@ def on_declaration(view: Reader, service: Service) -> list[str]:
     if is_managed(spec.labels) and not mounts:
         texts.append(f"label {LABEL} has no effect: the service mounts no named volume without a driver or options")
     if is_managed(spec.labels) and spec.update_config is not None and spec.update_config.order == "start-first":
-        texts += ["tasks with managed volumes are updated stop-first, so that two never write at once"] * bool(mounts)
+        texts += ["tasks with managed volumes are updated stop-first, even if they only read or share them"] * bool(
+            mounts
+        )
     return texts
 
 

@@ -38,7 +38,7 @@ def _read_statuses(folder: str, found: Iterable[str]) -> dict[str, os.stat_resul
     for path in found:
         if os.path.basename(path).startswith(".wh."):
             raise CannotTravel(
-                f"cannot send {path}: in an image, a name that begins with .wh. deletes a file; rename it"
+                f"cannot send {path} in {folder}: in an image, a name that begins with .wh. deletes a file; rename it"
             )
         statuses[path] = os.lstat(os.path.join(folder, path))
         size += statuses[path].st_size

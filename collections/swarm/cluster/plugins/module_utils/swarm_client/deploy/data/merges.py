@@ -27,6 +27,7 @@ from .project_folders import (
     ORDER,
     OWNER,
     PATH,
+    escape_controls,
     format_folder,
     is_data,
     parse_files_version,
@@ -171,7 +172,7 @@ def _format_path(folder: str, path: str) -> str:
 
 def _format_paths(folder: str, paths: list[str]) -> str:
     """Join all paths without shortening the list, because a choice for their folder covers each one."""
-    return ", ".join(_format_path(folder, it) for it in paths)
+    return ", ".join(escape_controls(_format_path(folder, it)) for it in paths)
 
 
 def _describe_conflict(folder: str, paths: list[str], has_base: bool = True) -> str:

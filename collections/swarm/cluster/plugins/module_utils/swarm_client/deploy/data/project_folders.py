@@ -52,6 +52,11 @@ def format_folder(path: str) -> str:
     return path if path.partition("/")[0] in (".", "..", "~") else f"./{path}"
 
 
+def escape_controls(path: str) -> str:
+    """Return a path with its control characters escaped, so that it stays on one line of a plan."""
+    return "".join(repr(character)[1:-1] if character < " " else character for character in path)
+
+
 def parse_files_version(image: str) -> str:
     """Return the digest of the files in a folder's image. Two imports of them have different ids."""
     return image.partition("@")[0].rpartition(":")[2] or NO_FILES
@@ -134,7 +139,7 @@ def _describe_host_ties(desired: Desired, plan: Plan) -> Iterator[str]:
 
 def _describe_ignored_files(desired: Desired) -> Iterator[str]:
     paths = [
-        format_folder(posixpath.join(it["path"], path))
+        escape_controls(format_folder(posixpath.join(it["path"], path)))
         for it in desired.folders
         for path in it["behind"]
         if path != "./"

@@ -90,7 +90,11 @@ class Stage:
         await self.init()
         token = (await self.tokens())["Worker"]
         for host in self.hosts[1:]:
-            await self.join(host, token)
+            try:
+                await self.join(host, token)
+            except ApiError as error:  # an emulated host may need longer than the call waits
+                if "will continue in the background" not in error.message:
+                    raise
         await self.settle()
 
     async def settle(self) -> None:

@@ -99,6 +99,10 @@ async def web_probes(stage: Stage) -> AsyncIterator[Probes]:
         }
 
 
+async def create_network(stage: Stage) -> None:
+    await stage.first.post("/networks/create", {"Name": NETWORK, "Driver": "overlay"})
+
+
 def _speed(case: str, verb: str, run: Run, address: str, port: int) -> dict[str, float]:
     return {case: float(run("python3", "-c", SPEED, verb, address, str(port), SECONDS).out)}
 
@@ -116,7 +120,7 @@ def _balances(stage: Stage) -> bool:
 
 @contextlib.asynccontextmanager
 async def _network(stage: Stage) -> AsyncIterator[None]:
-    await stage.first.post("/networks/create", {"Name": NETWORK, "Driver": "overlay"})
+    await create_network(stage)
     yield
     for service in await stage.first.get("/services"):
         await remove(stage, service["Spec"]["Name"])

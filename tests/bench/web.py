@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.support.labkit import ROOT, Host, Result, run
 
-IMAGE = "web-bench:latest"
+IMAGE = "localhost/web-bench:latest"  # no engine asks Docker Hub about this name
 PORT = 8000
 SERVE = ["nginx", "-e", "stderr", "-c", "/nginx.conf"]
 CONNECTIONS, SECONDS = 16, 2

@@ -42,6 +42,8 @@ _MAX_VMS = 16
 # the whole boot would fail VMs that boot slowly on a busy machine.
 _SILENT_SECONDS = 40
 _HOST_KEY = "lab-host-key "
+# QEMU's control socket in the VM's folder. The path is relative, because a socket's path holds only 107 bytes.
+MONITOR = "qmp.sock"
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +197,7 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
     return [
         *(QEMU, "-name", f"lab-{name}", "-nodefaults", "-display", "none", "-no-reboot", "-daemonize"),
         *("-pidfile", str(folder / "pid"), "-serial", f"file:{folder / 'serial.log'}"),
+        *("-qmp", f"unix:{MONITOR},server=on,wait=off"),
         *(*chosen.flags, "-smp", "1", "-m", str(settings.memory)),
         *("-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", " ".join(words)),
         # cache=unsafe is enough: flushed data is in this machine's page cache, which survives when the guest is killed.
@@ -309,7 +312,8 @@ def _power_on(fleet: Fleet, settings: Settings, names: Sequence[str]) -> None:
     chosen = accelerator(VmImage(Path(settings.image)))
     for name in names:
         (fleet.of(name) / "serial.log").unlink(missing_ok=True)
-        run(command_line(settings, name, fleet.of(name), chosen), timeout=60)
+        folder = fleet.of(name).absolute()
+        run(["env", "--chdir", str(folder), *command_line(settings, name, folder, chosen)], timeout=60)
     with ThreadPoolExecutor(_MAX_VMS) as pool:
         list(pool.map(lambda name: _wait_ready(fleet, settings, name, chosen), names))
     _write_known_hosts(fleet, settings)

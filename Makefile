@@ -221,7 +221,7 @@ bench: $(VENV)/.made ## an hour: beside Docker Swarm, in turns on six hosts, int
 bench-quick: $(VENV)/.made ## ten minutes: this checkout beside an earlier commit, in turn on the same hosts (BEFORE=HEAD~1 ROUNDS=3)
 	$(BIN)/python -m tests.bench.quick --before $(BEFORE) --rounds $(ROUNDS)
 
-bench-vm: $(VENV)/.made ## an hour: web requests beside Docker Swarm, on virtual machines with IPVS (ROUNDS=3)
+bench-vm: $(VENV)/.made ## an hour: web requests beside Docker Swarm, on virtual machines with IPVS and WireGuard (ROUNDS=3)
 	$(BIN)/python -m tests.bench.on_vms --rounds $(ROUNDS)
 
 bench-growth: $(VENV)/.made ## a quarter of an hour: how cost grows to 1,000 nodes and 30,000 tasks, into docs/benchmarks/growth.md

@@ -74,7 +74,7 @@ def ours(folder, variables):
         entries = found[kind] = {"default": None} if kind == "networks" else {}
         for key in [*entries, *dict(project.document[kind].items())]:
             node = project.document[kind][key]
-            name = Objects(project).name(key, node)
+            name = Objects(project).resolve_name(key, node)
             entries[key] = {**(node.to_plain() or {}), "name": name, "external": bool(node["external"])}
     return found
 

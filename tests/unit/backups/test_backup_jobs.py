@@ -23,7 +23,7 @@ from tests.unit.backups.bench import HOUR, MINUTE, V1
         (["db"], {"password": "other"}, "secret that does not exist"),
         (["db"], {"repository": "s3:https://s3.example.com/b", "keys": "password"}, "secret password is not valid"),
         (["db"], {"volumes": "/other"}, "no managed volume at /other"),
-        (["db", "wal"], {"command": "dump"}, "path in swarm.backup.volumes"),
+        (["db", "wal"], {"command": "dump"}, "2 volumes"),
     ],
 )
 async def test_labels_that_cannot_work_are_refused_at_once(bench, names, backup, error):

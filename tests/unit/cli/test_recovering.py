@@ -28,7 +28,7 @@ def test_the_new_manager_keeps_its_variables_and_comments():
     assert (
         "    h1: {}\n    h2:  # in the basement\n      ansible_host: 10.0.0.2\nworkers:\n  hosts:\n      h3:\n" in moved
     )
-    with pytest.raises(ValueError, match=r"h1 .* workers"):
+    with pytest.raises(ValueError, match=r"workers .* h1"):
         inventory.moved(INVENTORY, "h1", "workers", "managers")
 
 

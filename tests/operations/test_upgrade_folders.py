@@ -1,11 +1,16 @@
 """The last release deploys a project with a data folder, writable content, a history and backups in `cluster`.
 
-This checkout upgrades the hosts while clients write. The tests share one cluster and run in order.
+Its cluster has encryption, stored variables, access keys and an off-site copy. This checkout upgrades the hosts while
+clients write. The tests share one cluster and run in order.
 """
+
+import json
 
 import pytest
 
 from tests.releases.starts import LAST
+from tests.support import s3, stand_ins
+from tests.support.labkit import ROOT, run
 from tests.support.released_notes import installed, upgrade_under_load
 from tests.support.upgrading import containers
 from tests.support.waiting import eventually
@@ -26,6 +31,7 @@ services:
         swarm.backup.password: backup_password
         swarm.volumes.content: /www
 """
+OFFSITE_FILES = "--keys-file ../s3.keys --password-file ../cluster.key"
 
 
 def edit(project, version):
@@ -44,12 +50,28 @@ def versions(notes):
     return [notes.page()[0], *read(notes, "/www/page", "/conf/setting")]
 
 
+def offsite_copies(notes):
+    return {copy["Volume"]: copy for copy in json.loads(notes.project.type("swarm offsite status --json"))["Copies"]}
+
+
 @pytest.fixture(scope="module")
-def notes(lab, tmp_path_factory):
-    """Three deployments of the release. Each volume has a backup, and has changed since."""
+def bucket(lab):
+    return f"s3:{s3.start_beside(lab.home)}/backups"
+
+
+@pytest.fixture(scope="module")
+def notes(lab, bucket, tmp_path_factory):
+    """Three deployments of the release. Each volume has a backup, and has changed since.
+
+    Only the release writes the off-site copy `released`. The copy `current` stays in use through the upgrade.
+    """
     notes = installed(lab, LAST, tmp_path_factory)
     project = notes.project
     project.write("compose.override.yaml", FILES)
+    notes.type_with_the_release("swarm env import .env; rm .env")
+    for role in ("view", "deploy"):
+        project.type(f"ssh-keygen -q -N '' -t ed25519 -f ../{role}")
+        notes.type_with_the_release(f"swarm access add {role} --key ../{role}.pub --role {role} --stack notes")
     for version in ("first", "second", "third"):
         edit(project, version)
         notes.deploy_with_the_release()
@@ -57,6 +79,9 @@ def notes(lab, tmp_path_factory):
     project.inside("files", "echo early > /data/file")
     for volume in ("notes_data", "notes.data"):
         project.manager.exec(f"swarmctl volume backup {volume}", timeout=300)
+    project.write("../s3.keys", s3.KEYS)
+    for path in ("released", "current"):
+        notes.type_with_the_release(f"swarm offsite set {bucket}/{path} {OFFSITE_FILES}")
     project.inside("files", "echo late > /data/file; echo kept > /www/upload")
     return notes
 
@@ -66,9 +91,21 @@ def test_the_upgrade_keeps_each_container_certificate_and_write(lab, notes):
     upgrade_under_load(lab, notes)
 
 
-def test_the_next_deployment_replaces_no_container(lab, notes):
+def test_the_hosts_still_encrypt(notes):
+    report = json.loads(notes.project.type("swarm encryption --json"))
+    assert [node["Stage"] for node in report["Nodes"]] == ["on"] * 3 and not report["Problems"]
+
+
+def test_the_access_keys_keep_their_roles(notes):
+    assert "web" in notes.type_with_key("view", "swarm ps --services").split()
+    assert notes.type_with_key("deploy", "swarm exec db cat /run/secrets/db_password") == "one"
+    assert "role view" in notes.type_with_key("view", "swarm exec db cat /run/secrets/db_password", code=1)
+
+
+def test_the_next_deployment_of_either_command_replaces_no_container(lab, notes):
     before = containers(lab)
     notes.project.deploy()
+    notes.deploy_with_the_release()
     assert containers(lab) == before
     rows = notes.project.type("swarm history").splitlines()[1:4]
     assert [row.split()[0] for row in rows if "succeeded" in row] == ["1", "2", "3"]
@@ -111,3 +148,36 @@ def test_the_backups_of_the_release_are_proved_and_restored(notes):
     eventually(lambda: notes.records() == ["from the release"], 120)
     notes.project.type("swarm volume restore notes.data --yes")
     eventually(lambda: read(notes, "/data/file") == ["early"], 120)
+
+
+def test_the_command_of_the_release_still_deploys(notes):
+    edit(notes.project, "fifth")
+    notes.deploy_with_the_release()
+    assert (versions(notes), notes.records()) == (["fifth"] * 3, ["from the release"])
+    notes.project.type("swarm rollback --yes")
+    assert notes.page()[0] == "first"
+
+
+def test_the_offsite_copy_of_the_release_gets_new_backups(notes):
+    assert notes.write("after the upgrade")
+    before = offsite_copies(notes)
+    notes.project.type("swarm volume backup notes_data; swarm offsite sync")
+    after = offsite_copies(notes)
+    for name in ("_state", "notes_data"):
+        assert after[name]["State"] == "ok" and after[name]["Last"]["Time"] > before[name]["Last"]["Time"]
+
+
+def test_an_empty_server_is_restored_from_the_copy_that_the_release_wrote(lab, notes, bucket):
+    project, server = notes.project, notes.project.manager
+    certificate = notes.certificate(server)
+    for host in lab:
+        host.kill()
+    run([str(ROOT / "tests" / "lab" / "lab"), "renew", server.name], timeout=600)
+    project.type(f"unset DOCKER_HOST; swarm restore {bucket}/released root@{server.address} {OFFSITE_FILES} --yes")
+    lab.images("alpine", on=[server.name])
+    stand_ins.load(lab.home, server.name)
+    project.write("compose.override.yaml", FILES)
+    project.deploy()
+    eventually(lambda: notes.records() == ["from the release"], 120)
+    assert (read(notes, "/data/file"), notes.certificate(server)) == (["early"], certificate)
+    assert notes.type_with_key("deploy", "swarm exec db cat /run/secrets/db_password") == "one"

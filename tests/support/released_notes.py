@@ -23,9 +23,22 @@ class Notes:
     inventory: Path
     release: Checkout
 
+    @property
+    def _release_sources(self):
+        return ":".join(str(self.release.folder / name) for name in ("controller", "client", "collections", "agent"))
+
     def deploy_with_the_release(self):
-        sources = ":".join(str(self.release.folder / name) for name in ("controller", "collections", "agent"))
-        self.project.deploy(PYTHONPATH=sources, DOCKER_HOST=f"unix://{self.project.manager.socket()}")
+        self.project.deploy(PYTHONPATH=self._release_sources, DOCKER_HOST=f"unix://{self.project.manager.socket()}")
+
+    def type_with_the_release(self, script):
+        """Run a script in which `swarm` is the release's command, and return its output."""
+        return self.project.type(f"export PYTHONPATH={self._release_sources}; {script}")
+
+    def type_with_key(self, name, script, code=0):
+        """Run a script that logs in with the access key in the file `name`, which is beside the project's folder."""
+        key, address = self.project.folder.parent / name, self.project.manager.address
+        login = f"unset DOCKER_HOST; export SWARM_HOST=ssh://swarm-access@{address} SWARM_SSH_KEY={key}"
+        return self.project.type(f"{login}; {script}", code)
 
     @cached_property
     def root(self):
@@ -55,13 +68,13 @@ class Notes:
 def inventory(lab):
     shared = yaml.safe_load(lab.home.inventory.read_text())["all"]["vars"]
     # An agent has three heartbeats to restart. A busy machine needs more than the default.
-    shared |= {"swarm_router": True, "swarm_cluster_settings": {"heartbeat": "60s"}}
+    shared |= {"swarm_router": True, "swarm_cluster_encryption": True, "swarm_cluster_settings": {"heartbeat": "60s"}}
     hosts = {host.name: {"ansible_host": host.address} for host in lab}
     return {"all": {"vars": shared, "children": {"managers": {"hosts": hosts}}}}
 
 
 def installed(lab, commit, tmp_path_factory):
-    """Return the release's own example, not yet deployed, and its cluster."""
+    """Return the release's own example, not yet deployed, and its encrypted cluster."""
     release = Checkout.of(commit, tmp_path_factory.mktemp("release"))
     home, first = tmp_path_factory.mktemp("home"), lab.host("host1")
     (home / "hosts.yml").write_text(yaml.safe_dump(inventory(lab)))

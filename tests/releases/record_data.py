@@ -137,8 +137,8 @@ def add_history(manager):
 
 def add_failed_run(manager):
     """A job whose run has failed. Releases before 0.8 keep only its task."""
-    manager.docker("service create -d --name failing --mode replicated-job --restart-condition none alpine false")
-    eventually(lambda: "Failed" in manager.docker("service ps failing").out, timeout=120)
+    manager.docker("service create -d --name broken --mode replicated-job --restart-condition none alpine false")
+    eventually(lambda: "Failed" in manager.docker("service ps broken").out, timeout=120)
 
 
 def add_log_purge(manager):

@@ -48,7 +48,7 @@ class Bench:
         headers = {"content-type": "application/json"}
         request = Request(method=method, path=path, query=query, headers=headers, body=json.dumps(body or {}).encode())
         response = await handle(Manager(self.store), request)
-        assert response.status // 100 == status // 100, response.body
+        assert response.status == status if status >= 400 else response.status // 100 == 2, response.body
         await self.loop.reconcile()
         answer = json.loads(response.body or "{}")
         return answer["message"] if status >= 400 else answer

@@ -1,5 +1,7 @@
 """The managers' part in keeping a folder that was an anonymous volume. tests/lab has the data's."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -57,7 +59,7 @@ def test_the_task_waits_while_the_host_with_the_anonymous_volume_is_down():
         host.reachable = False
         await world.wait(60)
         await declare(world, keeping(spec_of("db")))
-        await world.until(lambda: "on host2, which is down" in world.reason("db"))
+        await world.until(lambda: re.search(r"host2.* down", world.reason("db")))
         await world.adopt(VOLUME, world.hosts["host1"], empty=True, force=True)
         await world.until(lambda: "host1" in world.running("db"))
 
@@ -87,7 +89,7 @@ def test_a_backup_of_files_includes_the_kept_folders_inside_its_volume(labels, c
 def test_a_scratch_folder_must_be_a_path():
     async def scenario(world):
         await world.create("db", label="")
-        with pytest.raises(InvalidArgument, match="'true' is neither all nor an absolute path"):
+        with pytest.raises(InvalidArgument, match=f"{SCRATCH}: 'true'"):
             await declare(world, replace(spec_of("db"), labels={SCRATCH: "/tmp, true"}))
 
     simulate(scenario)

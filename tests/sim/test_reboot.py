@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 
 import pytest
@@ -167,7 +168,7 @@ def test_nothing_pauses_while_a_job_runs_on_the_host():
         await world.start("dump", label="", mode=job, on=[f"node.hostname=={host.name}"])
         await change(world, host, availability="pause", labels=LABELS)
         await world.wait(120)
-        assert world.running("db") and "job dump still runs" in ask(world, host).remaining["dump"]
+        assert world.running("db") and re.search(r"job dump .*runs", ask(world, host).remaining["dump"])
         await world.remove("dump")
         await world.until(lambda: not host.containers)
 
@@ -201,7 +202,7 @@ def test_a_host_port_that_moves_gets_a_warning():
         )
         host = await world.start("web", label="", endpoint_spec=ports)
         [warning] = [one.text for one in ask(world, host).findings if one.severity == "warning"]
-        assert warning.startswith("web moves to another host with its port 8099/tcp")
+        assert re.search(r"^web moves .*8099/tcp", warning)
 
     simulate(scenario)
 
@@ -209,7 +210,7 @@ def test_a_host_port_that_moves_gets_a_warning():
 def test_only_one_host_reboots_at_a_time():
     async def scenario(world):
         await change(world, world.hosts["host1"], availability="pause", labels=LABELS)
-        with pytest.raises(FailedPrecondition, match="the reboot of host1 has not ended"):
+        with pytest.raises(FailedPrecondition, match=r"reboot .*host1.*swarm host ls"):
             await change(world, world.hosts["host2"], availability="pause", labels=LABELS)
 
     simulate(scenario)

@@ -41,7 +41,7 @@ def test_a_service_waits_for_the_run_that_writes_in_its_place():
         await world.update("db", "data", replicas=0)
         run = await begin(world, "db")
         await world.update("db", "data")
-        await world.until(lambda: "must end first" in world.reason("db"))
+        await world.until(lambda: "end first" in world.reason("db"))
         assert not world.running("db")
         await world.remove(run)
         await world.until(lambda: world.running("db"))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -73,7 +75,7 @@ def with_spare_hosts(*counts):
 
 async def lose(world, host):
     host.power_off()
-    await world.until(lambda: "which is down" in world.reason("db"))
+    await world.until(lambda: re.search(r"volume d\d .* down", world.reason("db")))
 
 
 @with_spare_hosts(0, 1)
@@ -85,7 +87,7 @@ async def test_a_drain_waits_for_a_lost_slot_and_says_so(world, db, first, secon
     await world.lead()
     await world.wait(30)
     assert db.fewest == 2
-    assert "slot 1 of service db is down" in world.info("d2").problem
+    assert re.search(r"slot 1 .* db .*down", world.info("d2").problem)
     first.mend()
     await world.until(lambda: second.name not in db.hosts)
     assert db.fewest == 2
@@ -117,7 +119,7 @@ async def test_the_label_lets_a_waiting_drain_go_on(world, db, first, second, th
     await world.set_node(second, availability="drain")
     await world.wait(10)
     for text in ("0", "-1", "many", "", "1.5"):
-        with pytest.raises(InvalidArgument, match="is not a number"):
+        with pytest.raises(InvalidArgument, match=f"{MAX_DOWN}.*'{text}'"):
             await db.change({MAX_DOWN: text})
     await db.change({MAX_DOWN: "2"})
     await world.until(lambda: db.hosts == {third.name})
@@ -130,7 +132,7 @@ async def test_an_update_waits_for_a_lost_slot_beyond_its_deadline(world, db, fi
     await db.change({"swarm.update.place_within": "10s"}, restart=True, update_config=config)
     await world.wait(60)
     assert db.fewest == 2
-    assert "slot 3 of service db is down" in db.status.message
+    assert re.search(r"slot 3 .* db .*down", db.status.message)
     third.mend()
     await world.until(lambda: db.status.state == "completed")
     assert db.fewest == 2
@@ -172,7 +174,7 @@ async def test_a_move_gives_up_if_another_slot_fails_during_its_copy(world, db, 
     await until(lambda: world.info("d2").move)
     first.kill_containers()
     await world.wait(60)
-    assert "slot 1 of service db is down" in world.info("d2").last_move.error
+    assert re.search(r"slot 1 .* db .*down", world.info("d2").last_move.error)
     await world.set_node(first, availability="active")
     await world.until(lambda: db.hosts == {first.name, "spare0", third.name})
     assert db.fewest == 2
@@ -217,5 +219,5 @@ async def test_a_slot_that_fits_nowhere_is_named_as_the_reason(world, db, first,
     await db.change(restart=True, mode=ServiceMode(replicated=Replicated(replicas=4)))
     await world.set_node(first, availability="drain")
     await world.wait(30)
-    assert "slot 4 of service db is down" in db.status.message
-    assert "slot 4 of service db is down" in world.info("d1").problem
+    assert re.search(r"slot 4 .* db .*down", db.status.message)
+    assert re.search(r"slot 4 .* db .*down", world.info("d1").problem)

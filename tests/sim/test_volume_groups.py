@@ -83,7 +83,7 @@ def test_the_advice_for_volumes_that_are_apart_starts_the_task(allowed):
         await apart(world)
         wanted = list(world.hosts)[allowed]
         await world.create("db", "a1", "b1", on=[f"node.hostname=={wanted}"])
-        await world.until(lambda: "bring them together" in world.reason("db"))
+        await world.until(lambda: re.search(r"together.*swarm volume move", world.reason("db")))
         for name, host in re.findall(r"swarm volume move (\w+) ?(\w*)", world.reason("db")):
             await world.move(name, world.hosts.get(host))
             await world.until(lambda name=name: world.info(name).state == "ready")
@@ -105,7 +105,7 @@ def test_a_borrowed_volume_moves_only_when_it_is_named():
     async def scenario(world):
         host = await start_in(world, "blog", "db", "posts")
         await start_in(world, "shop", "app", "posts:ro", "files")
-        with pytest.raises(FailedPrecondition, match="borrowed volume posts would move too"):
+        with pytest.raises(FailedPrecondition, match=r"borrowed .*swarm volume move posts"):
             await world.move("files")
         await world.move("posts")
         await world.until(lambda: world.running("db") == world.running("app") not in ([], [host.name]))

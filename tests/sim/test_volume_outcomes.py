@@ -1,6 +1,7 @@
 """Errors that do not pass, and data that is lost or goes back in time. No operation may leave the service stopped."""
 
 import copy
+import re
 
 import pytest
 
@@ -162,7 +163,7 @@ def test_a_task_waits_on_a_disk_that_went_back_until_the_user_accepts_it():
         host.power_off()
         host.disk = snapshot
         host.mend()
-        await world.until(lambda: "older than the cluster knew" in world.info("data").problem)
+        await world.until(lambda: re.search(r"\bolder\b.*swarm volume adopt", world.info("data").problem))
         assert f"swarm volume adopt data {host.name} --force" in world.info("data").problem
         await world.wait(30)
         assert not world.running("db")

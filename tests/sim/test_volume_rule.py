@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -25,8 +27,8 @@ def simulated(scenario):
 async def test_a_task_waits_for_its_lost_host(world):
     host = await world.start("db", "data")
     host.cut()
-    await world.until(lambda: f"on {host.name}, which is down" in world.reason("db"))
-    with pytest.raises(FailedPrecondition, match="owns the managed volumes data"):
+    await world.until(lambda: re.search(rf"{host.name}.* down", world.reason("db")))
+    with pytest.raises(FailedPrecondition, match=r"volumes data\b.*swarm volume"):
         await world.remove_node(host)
     host.mend()
     await world.until(lambda: world.live("db")[0].id in host.containers)
@@ -42,7 +44,7 @@ async def test_a_second_replica_waits_even_if_the_api_did_not_refuse_it(world):
         tx.update(replace(service, spec=replace(service.spec, mode=two)))
 
     await world.store.update(scale_without_checks)
-    await world.until(lambda: "to allow several writers" in world.reason("db"))
+    await world.until(lambda: "swarm.volumes=shared" in world.reason("db"))
     assert world.running("db") == [host.name]
 
 
@@ -107,7 +109,7 @@ async def test_a_restored_store_does_not_start_the_task_on_the_old_copy(world):
     backup, other = world.snapshot(), world.others(host)[0]
     await world.moved("data", other)
     await world.restore(backup)
-    await world.until(lambda: f"{other.name} has newer data" in world.info("data").problem)
+    await world.until(lambda: re.search(rf"{other.name} .*newer", world.info("data").problem))
     await world.adopt("data", other)
     await world.wait(10)
     assert world.running("db") == [other.name]
@@ -118,7 +120,7 @@ async def test_a_host_that_joins_again_gets_its_volume_on_command(world):
     host = await world.start("db", "data")
     host.power_off()
     again = await world.join(host.name, host.disk)
-    await world.until(lambda: "has joined with its disk" in world.reason("db"))
+    await world.until(lambda: re.search(r"joined.*swarm volume adopt", world.reason("db")))
     await world.adopt("data", again)
     await world.until(lambda: again.containers)
     await world.wait(1)
@@ -148,11 +150,11 @@ async def test_a_task_without_the_label_prefers_its_data_and_is_reported_when_it
 
 @simulated
 async def test_specs_that_break_the_rule_are_refused(world):
-    with pytest.raises(InvalidArgument, match="2 tasks would write"):
+    with pytest.raises(InvalidArgument, match=r"2 tasks .* data .*swarm\.volumes=shared"):
         await world.create("db", "data", replicas=2)
     with pytest.raises(InvalidArgument, match="global service"):
         await world.create("db", "data", mode=ServiceMode(global_=Global()))
-    with pytest.raises(InvalidArgument, match="cannot be managed"):
+    with pytest.raises(InvalidArgument, match=r"Node\.ID.*templates"):
         await world.create("db", "d{{.Node.ID}}")
     await world.start("web", "files", label="shared", replicas=2)
     assert len(set(world.running("web"))) == 1
@@ -210,7 +212,7 @@ async def test_a_job_follows_its_volume_and_a_full_target_stops_nothing(world):
 async def test_a_task_waits_when_its_owner_stops_meeting_its_constraints(world):
     host = await world.start("db", "data", on=["node.labels.old!=yes"])
     await world.set_node(host, labels={"old": "yes"})
-    await world.until(lambda: f"volume data is on {host.name}, but constraint" in world.reason("db"))
+    await world.until(lambda: re.search(rf"data .*{host.name}.* constraint", world.reason("db")))
     await world.moved("data", world.others(host)[0])
     assert world.running("db") == [world.others(host)[0].name]
 
@@ -219,7 +221,7 @@ async def test_a_task_waits_when_its_owner_stops_meeting_its_constraints(world):
 async def test_a_drain_without_a_target_stops_the_task_and_says_why(world):
     host = await world.start("db", "data", on=["node.hostname==host2"])
     await world.set_node(host, availability="drain")
-    await world.until(lambda: not world.running("db") and "cannot leave drained host2" in world.info("data").problem)
+    await world.until(lambda: not world.running("db") and "drained host2" in world.info("data").problem)
     await world.set_node(host, availability="active")
     await world.until(lambda: world.running("db") == ["host2"])
 
@@ -238,7 +240,7 @@ async def test_a_released_volume_keeps_its_data_and_can_be_adopted_again(world):
 async def test_a_task_still_waits_after_its_owner_was_removed_with_consent(world):
     host = await world.start("db", "data")
     host.power_off()
-    await world.until(lambda: "which is down" in world.reason("db"))
+    await world.until(lambda: re.search(r"volume data .* down", world.reason("db")))
     await world.set_node(host, labels={"swarm.volumes": "abandon"})
     await world.remove_node(host)
     await world.wait(30)
@@ -263,7 +265,7 @@ async def test_a_volume_that_the_hosts_define_with_options_has_no_owner(world):
     await world.create("db", "data")
     await world.until(lambda: world.running("db"))
     host = world.hosts[world.running("db")[0]]
-    with pytest.raises(FailedPrecondition, match="has no owner"):
+    with pytest.raises(FailedPrecondition, match=r"data .*no owner"):
         await world.move("data", world.others(host)[0])
     host.power_off()
     await world.until(lambda: world.running("db"))

@@ -1,6 +1,7 @@
 """What `swarm forward` refuses before it logs in."""
 
 import argparse
+import re
 import socket
 
 import pytest
@@ -18,13 +19,13 @@ def test_a_mapping(text, ports):
 
 @pytest.mark.parametrize("text", ["", ":", "0", "80:", "53/udp", "65536", "http", "1-2", "127.0.0.1:80:80", "٨٠"])
 def test_a_bad_mapping(text):
-    with pytest.raises(argparse.ArgumentTypeError, match="is not a TCP port"):
+    with pytest.raises(argparse.ArgumentTypeError, match="TCP port"):
         mapping(text)
 
 
 def test_a_port_of_this_machine_leads_to_one_port(tmp_path, capsys):
     assert main(["-H", f"unix://{tmp_path}/none", "-p", "shop", "forward", "db", "7001:1", "7001:2"]) == 1
-    assert "port 7001 of this machine is named twice" in capsys.readouterr().err
+    assert re.search(r"port 7001 .*twice", capsys.readouterr().err)
 
 
 @pytest.mark.parametrize("listen", ["127.0.0.1", "127.0.0.2"])

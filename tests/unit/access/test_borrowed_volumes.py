@@ -1,5 +1,7 @@
 """The labels of a stack that borrows a volume neither back it up nor make it managed."""
 
+import re
+
 import pytest
 
 from swarm_agent.manager.backups.health import assess_backups
@@ -38,26 +40,28 @@ def world():
 
 def test_no_client_backs_up_a_borrowed_volume_and_the_remedy_works(world):
     assert "swarm.backup.volumes" in world.refusal(shop(BACKUP), GRANT)
-    with pytest.raises(InvalidArgument, match="only its owner backs it up"):
+    with pytest.raises(InvalidArgument, match=r"owner.*swarm\.backup\.volumes"):
         declare(world.tx, shop(BACKUP))
     assert world.refusal(shop(BACKUP | {"swarm.backup.volumes": "/data"}), GRANT) == ""
-    assert "only its owner" in world.refusal(shop(BACKUP), GRANT)
+    assert re.search(r"owner.*swarm\.backup\.volumes", world.refusal(shop(BACKUP), GRANT))
     assert world.refusal(blog(BACKUP), stacks=["blog"]) == ""
     assert read_coverage(world)["blog_data"] == ("blog_key", ("blog_data",))
 
 
 def test_only_an_administrator_takes_over_from_a_stack_that_has_gone(world):
     services.remove_service(world.tx, f"blog_{MARK}")
-    assert "only its owner" in world.refusal(shop(BACKUP), GRANT)
+    assert re.search(r"owner.*swarm\.backup\.volumes", world.refusal(shop(BACKUP), GRANT))
     declare(world.tx, shop(BACKUP))
     assert world.refusal(shop(BACKUP | {"a": "b"})) == ""
     assert "blog_data" in read_coverage(world)
 
 
 def test_only_the_sole_writer_backs_up_a_volume_of_no_stack(world):
-    assert "only its owner" in world.refusal(shop(BACKUP, "uploads"), "volume=uploads")
+    assert re.search(r"owner.*swarm\.backup\.volumes", world.refusal(shop(BACKUP, "uploads"), "volume=uploads"))
     declare(world.tx, spec("ftp", MANAGED, stack="", Mounts=[volume("uploads", "")]))
-    assert "only its owner" in world.refusal(shop(BACKUP, "uploads", read_only=False), "volume=uploads")
+    assert re.search(
+        r"owner.*swarm\.backup\.volumes", world.refusal(shop(BACKUP, "uploads", read_only=False), "volume=uploads")
+    )
     services.remove_service(world.tx, "ftp")
     assert world.refusal(shop(BACKUP, "uploads", read_only=False), "volume=uploads") == ""
 
@@ -68,9 +72,9 @@ def test_backups_from_an_older_release_go_on_with_a_warning_until_the_owner_take
     world.tx.create(BackupState(id="v-blog"))
     assert world.refusal(shop(BACKUP | {"a": "b"})) == ""
     assert read_coverage(world)["blog_data"] == ("shop_key", ("blog_data", "shop_data"))
-    assert "shop_web only borrows" in assess_backups(world.tx, "v-blog", 0).warning
+    assert re.search(r"shop_web .*borrows.* blog", assess_backups(world.tx, "v-blog", 0).warning)
 
-    with pytest.raises(InvalidArgument, match="use that password or another repository"):
+    with pytest.raises(InvalidArgument, match=r"shop_web .*blog_data .*password"):
         declare(world.tx, blog(BACKUP))
     declare(world.tx, blog(BACKUP | {"swarm.backup.repository": "/backups"}))
     assert read_coverage(world) == {

@@ -1,5 +1,6 @@
 """Nothing escapes the rules: each stored kind, each field of a spec and each label is classified."""
 
+import re
 import typing
 
 import msgspec
@@ -74,7 +75,7 @@ def test_a_grant_is_stored_as_refusals_name_it(given, stored):
     "text", ["", "bind", "bind=", "bind=srv", "bind=/a:ro", "mount=/a", "port=a", "host=a\nb", "=a"]
 )
 def test_a_grant_that_would_allow_nothing_is_refused(text):
-    with pytest.raises(InvalidArgument, match=r"cannot allow .*: write"):
+    with pytest.raises(InvalidArgument, match=f"{re.escape(repr(text))}.*="):
         parse_allow(text)
 
 

@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from swarm_agent.access.privileges import parse_allow
 from swarm_agent.access.reads import KeyReader
-from swarm_agent.access.writes import CONFLICT, root_privileges
+from swarm_agent.access.writes import CONFLICT, UsedByOthers, root_privileges
 from swarm_agent.api.objects import service_warnings
 from swarm_agent.manager import history
 from swarm_agent.manager.control import networks, runs, secrets, services
 from swarm_agent.model.backup.backups import BackupPlan, BackupState, FormerRepository, Job, JobAction, Snapshot
-from swarm_agent.model.errors import ClusterError, NotFound
+from swarm_agent.model.errors import InvalidArgument, NotFound
 from swarm_agent.model.objects import Config, Network, Node, Secret, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import COMPOSE
@@ -170,7 +170,7 @@ def test_a_refusal_names_the_grants_that_allow_the_change(world, grants, change)
     ],
 )
 def test_no_grant_allows(world, change):
-    assert "No access key may do this" in world.refusal(change, "name=blog_key")
+    assert "No access key" in world.refusal(change, "name=blog_key")
 
 
 def test_an_ordinary_service_needs_no_grant(world):
@@ -200,19 +200,28 @@ def test_an_ordinary_service_needs_no_grant(world):
 def test_what_other_stacks_have_does_not_exist_for_a_key(world):
     key, blog = world.tx.by_name(Secret, "blog_key"), world.tx.by_name(Service, f"blog_{MARK}")
     mounting = spec(Secrets=[{"SecretID": key.id, "SecretName": "blog_key", "File": {"Name": "a"}}])
-    for change, text in (
-        (lambda tx: declare(tx, mounting), "secret not found"),
-        (lambda tx: declare(tx, spec(task=on("blog_default"))), "not found"),
-        (lambda tx: declare(tx, spec(labels=BACKUP | {"swarm.backup.password": "blog_key"}, Mounts=DATA)), "not exist"),
-        (lambda tx: services.remove_service(tx, blog.id), "not found"),
-        (lambda tx: runs.create(tx, RunRequest(service=blog.id[:5]), RNG), "not found"),
-        (lambda tx: secrets.relabel(tx, Secret, key.id, 1, replace(key.spec, labels={STACK: "shop"})), "not found"),
+    for change, error, name in (
+        (lambda tx: declare(tx, mounting), InvalidArgument, "not found: blog_key"),
+        (lambda tx: declare(tx, spec(task=on("blog_default"))), NotFound, "blog_default"),
+        (
+            lambda tx: declare(tx, spec(labels=BACKUP | {"swarm.backup.password": "blog_key"}, Mounts=DATA)),
+            InvalidArgument,
+            r"swarm\.backup\.password .*not exist",
+        ),
+        (lambda tx: services.remove_service(tx, blog.id), NotFound, blog.id),
+        (lambda tx: runs.create(tx, RunRequest(service=blog.id[:5]), RNG), NotFound, blog.id[:5]),
+        (
+            lambda tx: secrets.relabel(tx, Secret, key.id, 1, replace(key.spec, labels={STACK: "shop"})),
+            NotFound,
+            key.id,
+        ),
     ):
-        with pytest.raises(ClusterError, match=text):
+        with pytest.raises(error, match=name):
             world.as_key(change)
     assert world.refusal(mounting, "secret=blog_key") == ""
-    assert "not belong to the stack shop" in world.refusal(
-        lambda tx: secrets.relabel(tx, Secret, key.id, 1, replace(key.spec, labels={STACK: "shop"}))
+    assert re.search(
+        r"belong .*stack shop",
+        world.refusal(lambda tx: secrets.relabel(tx, Secret, key.id, 1, replace(key.spec, labels={STACK: "shop"}))),
     )
 
 
@@ -224,10 +233,11 @@ def test_an_error_page_shows_no_config_of_another_stack(world):
 
 def test_a_conflict_names_nothing_of_the_other_stack(world):
     taking = spec(ports=[{"PublishedPort": 8080}])
-    assert world.refusal(taking).startswith("port 8080/tcp is taken")
+    assert re.search(r"^port 8080/tcp .*taken", world.refusal(taking))
     assert world.refusal(taking, "port=8080/tcp") == CONFLICT
     declare(world.tx, spec("blog_b", stack="blog", task=on(network(world.tx, "shop_a", "shop").id)))
-    assert world.refusal(lambda tx: networks.remove_network(tx, "shop_a")).startswith("network shop_a stays")
+    with pytest.raises(UsedByOthers, match="network shop_a"):
+        world.as_key(lambda tx: networks.remove_network(tx, "shop_a"))
 
 
 def test_the_refusal_of_a_network_that_exists_names_the_grant_that_shares_it(world):
@@ -248,7 +258,7 @@ def test_a_key_does_not_publish_over_a_program_of_a_host(world):
 
 def test_a_key_gives_nothing_to_another_stack(world):
     declare(world.tx, spec())
-    assert "would change its stack" in world.refusal(spec(stack="blog"), stacks=("shop", "blog"))
+    assert re.search(r"change .*stack", world.refusal(spec(stack="blog"), stacks=("shop", "blog")))
 
 
 def test_a_key_of_two_stacks_may_connect_them(world):
@@ -259,11 +269,11 @@ def test_a_key_of_two_stacks_may_connect_them(world):
 def test_a_name_belongs_to_the_longest_known_stack(world):
     assert world.refusal(spec("shop_x_old")) == ""
     world.tx.create(AccessKey(id="a", name="a", grant=Grant("deploy", ["shop_x"])))
-    assert world.refusal(spec("shop_X_db")).startswith("the name shop_X_db is taken")
-    assert "Rename the volume" in world.refusal(spec(Mounts=[volume("shop_x_data")]))
+    assert re.search(r"shop_X_db .*taken", world.refusal(spec("shop_X_db")))
+    assert re.search(r"shop_x_data .*reserved.*Rename", world.refusal(spec(Mounts=[volume("shop_x_data")])))
     assert world.refusal(spec("shop_x_old", User="a")) == ""
     assert world.refusal(spec("shop_x_db", stack="shop_x"), stacks=["shop_x"]) == ""
-    assert "is taken" in world.refusal(spec("shop_x_old", stack="shop_x"), stacks=["shop_x"])
+    assert re.search(r"shop_x_old .*taken", world.refusal(spec("shop_x_old", stack="shop_x"), stacks=["shop_x"]))
 
 
 def test_a_secret_of_its_own_does_not_cover_another_stacks_name(world):
@@ -276,9 +286,9 @@ def test_a_later_secret_with_the_name_in_a_label_does_not_become_the_stacks(worl
     assert world.refusal(spec(labels=BACKUP, Mounts=DATA)) == ""
     later = blob(world.tx, Secret, "key", "")
     assert world.refusal(spec(labels=BACKUP, Mounts=DATA, User="a")) == ""
-    with pytest.raises(ClusterError, match="in use"):
+    with pytest.raises(InvalidArgument, match=r"'shop_key'.* backups .*shop_web"):
         world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key"))
-    with pytest.raises(ClusterError, match="secret not found"):
+    with pytest.raises(InvalidArgument, match="not found: key"):
         world.refusal(spec("shop_b", Secrets=[{"SecretID": later.id, "SecretName": "key", "File": {"Name": "a"}}]))
 
 
@@ -291,7 +301,7 @@ def test_a_secret_in_a_label_cannot_be_widened_to_a_mount(world):
 def test_a_stack_does_not_keep_a_volume_that_it_declared_before_its_owner_came(world):
     assert world.refusal(spec(Mounts=[volume("shop_x_data")])) == ""
     world.tx.create(Volume(id="v", name="shop_x_data", labels={STACK: "shop_x"}))
-    assert "Rename the volume" in world.refusal(spec(Mounts=[volume("shop_x_data")], User="a"))
+    assert re.search(r"shop_x_data .*reserved.*Rename", world.refusal(spec(Mounts=[volume("shop_x_data")], User="a")))
     assert KeyReader(Grant("deploy", ["shop"]), world.tx).get(Volume, "v") is None
 
 
@@ -376,7 +386,7 @@ def test_a_key_removes_no_password_that_backups_need(world):
     plan = replace(state.plan, password_secret="shop_key")
     for changes in ({"plan": plan}, {"former": [FormerRepository(plan=plan)]}, {"former_password": "SHOP_key"}):
         world.tx.update(replace(state, **changes))
-        assert "secret shop_key is needed" in world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key"))
+        assert re.search(r"shop_key .*open backups", world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key")))
     world.tx.update(replace(state, plan=plan, snapshots=[]))
     assert world.refusal(lambda tx: secrets.remove(tx, Secret, "shop_key")) == ""
 
@@ -390,7 +400,7 @@ def test_a_key_neither_deletes_nor_replaces_data(world):
         lambda tx: tx.update(replace(state, job=Job(action=JobAction.RESTORE))),
         lambda tx: tx.update(replace(state, job=Job(expire_now=True))),
     ):
-        assert "would replace or delete" in world.refusal(change)
+        assert re.search(r"delete .*volume", world.refusal(change))
     assert world.refusal(lambda tx: tx.update(replace(state, job=Job()))) == ""
 
 
@@ -410,13 +420,13 @@ def test_a_key_keeps_and_revives_only_its_own_history(world):
         world.as_key(lambda tx: secrets.revive(tx, key.id, "blog_a"), stacks=["blog"])
     assert grants_in(world.refusal(lambda tx: secrets.revive(tx, key.id, "blog_a"))) == ["name=blog_a"]
     assert world.refusal(lambda tx: secrets.revive(tx, key.id, "shop_key")) == ""
-    assert "not belong to the stack shop" in world.refusal(lambda tx: history.begin(tx, Beginning(stack="blog"), RNG))
+    assert re.search(r"belong .*stack shop", world.refusal(lambda tx: history.begin(tx, Beginning(stack="blog"), RNG)))
 
 
 def test_a_refusal_does_not_turn_the_id_of_another_stacks_network_into_its_name(world):
     theirs = [NetworkAttachmentConfig(target=world.tx.by_name(Network, "blog_default").id)]
     said = world.refusal(replace(spec("shop_web"), networks=theirs))
-    assert "outside its task template" in said and "blog" not in said
+    assert "networks" in said and "task template" in said and "blog" not in said
 
 
 def test_what_stays_in_the_container_needs_no_grant(world):
@@ -444,8 +454,8 @@ def test_no_grant_gives_a_guest_a_name_of_the_networks_own_stack(world, alias):
     declare(world.tx, spec("blog_db", stack="blog", task=on("blog_default", Aliases=["db"])))
     wanted = spec(task=on("blog_default", Aliases=[alias]))
     refusal = world.refusal(wanted, "network=blog_default", "alias=blog_default/db")
-    assert "the name db is taken" in refusal and not grants_in(refusal) and "blog_db" not in refusal
-    assert "means both shop_web and blog_db" in service_warnings(world.tx, declare(world.tx, wanted))[-1]
+    assert re.search(r"name db .*taken", refusal) and not grants_in(refusal) and "blog_db" not in refusal
+    assert re.search(r"name db .*shop_web .*blog_db", service_warnings(world.tx, declare(world.tx, wanted))[-1])
     assert world.refusal(replace(wanted, labels=wanted.labels | {"a": "b"})) == ""
 
 
@@ -461,8 +471,8 @@ def test_a_networks_stack_keeps_its_names_while_it_is_down(world):
     database = declare(world.tx, spec("blog_db", stack="blog", task=on("blog_default", Aliases=["db"])))
     history.keep(history.begin(world.tx, Beginning(stack="blog"), RNG).id, database, world.tx)
     services.remove_service(world.tx, "blog_db")
-    assert "the name db is taken" in world.refusal(
-        spec(task=on("blog_default", Aliases=["db"])), "network=blog_default"
+    assert re.search(
+        r"name db .*taken", world.refusal(spec(task=on("blog_default", Aliases=["db"])), "network=blog_default")
     )
 
 
@@ -470,14 +480,14 @@ def test_a_networks_stack_is_not_advised_to_share_its_requests_with_a_guest(worl
     network(world.tx, "shop_back", "shop")
     declare(world.tx, spec("blog_db", stack="blog", task=on("shop_back", Aliases=["db"])))
     refusal = world.refusal(spec(task=on("shop_back", Aliases=["db"])))
-    assert "the name db is taken" in refusal and not grants_in(refusal)
+    assert re.search(r"name db .*taken", refusal) and not grants_in(refusal)
 
 
 def test_a_project_is_warned_of_a_name_that_a_service_without_a_stack_has(world):
     declare(world.tx, spec("db", stack="", task=on("blog_default")))
     stored = declare(world.tx, spec(task=on("blog_default", Aliases=["db"])))
     of_project = replace(stored, spec=replace(stored.spec, labels=stored.spec.labels | {COMPOSE: "1"}))
-    assert "means both shop_web and db" in str(service_warnings(world.tx, of_project))
+    assert re.search(r"both shop_web .* db\b", str(service_warnings(world.tx, of_project)))
 
 
 def test_a_borrower_cannot_define_the_volume_as_a_tmpfs(world):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import io
+import re
 import shlex
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -77,13 +78,13 @@ ADD = "add ci --key ci.pub --role deploy --stack shop"
         (f"{KEY} a\r{OTHER}", "has 2"),
         (f'command="true" {KEY}', "options"),
         ("ssh-ed25519-cert-v01@openssh.com AAAA", "certificate"),
-        ("ssh-dss AAAA", "too weak"),
+        ("ssh-dss AAAA", r"DSA.*weak"),
         (public(rsa.generate_private_key(65537, 1024)), "not 1024"),
         (KEY[:-8], "damaged"),
         (KEY.replace("ssh-ed25519", "ssh-rsa"), "damaged"),
         (f'{KEY}"', "damaged"),
         ("---- BEGIN SSH2 PUBLIC KEY ----", "ssh-keygen -i"),
-        ("hello", "not a public ssh key"),
+        ("hello", "not a public"),
     ],
     ids=lambda value: value if len(value) < 30 else "",
 )
@@ -103,14 +104,14 @@ async def test_adding_returns_when_the_file_has_the_key_and_prints_the_variables
     printed = await access(manager, ADD)
     [key] = manager.store.view().all(AccessKey)
     assert authorized_keys.present_text() == f'restrict,command="{key.id}" {KEY} ci\n'
-    assert "warning: there is no stack shop yet" in printed
+    assert re.search(r"warning: .*no stack shop", printed)
     address = (await manager.call("GET", f"/nodes/{NODE_ID}"))[1]["Status"]["Addr"]
     assert f"SWARM_HOST='ssh://swarm-access@{address}:2222'" in printed
     assert f"SWARM_KNOWN_HOSTS='[{address}]:2222 {HOST_KEY}'" in printed
     assert (await access(manager, "ls")).splitlines()[1].split()[:4] == ["ci", "deploy", "shop", "never"]
     await access(manager, "rm ci")
     await until(lambda: not authorized_keys.present_text())
-    with pytest.raises(ClientError, match="there is no access key ci"):
+    with pytest.raises(ClientError, match="no access key ci"):
         await access(manager, "rm ci")
 
 
@@ -119,7 +120,7 @@ async def test_a_name_that_exists_changes_only_with_replace(manager: Door) -> No
     assert "unchanged" in await access(manager, f"{ADD} --stack blog --expires 2999-01-01T01:00:00+01:00")
     [first] = manager.store.view().all(AccessKey)
     changes = "stacks from blog, shop to shop; expiry from 2999-01-01T00:00:00Z to never"
-    with pytest.raises(ClientError, match=f"--replace to change its {changes}"):
+    with pytest.raises(ClientError, match=rf"--replace .*{changes}"):
         await access(manager, ADD)
     assert changes in await access(manager, f"{ADD} --replace")
     assert [key.id for key in manager.store.view().all(AccessKey)] == [first.id]
@@ -131,16 +132,16 @@ async def test_a_name_that_exists_changes_only_with_replace(manager: Door) -> No
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        ("add twin --key other.pub --role view --stack shop", "has the name first already"),
-        ('add a"b --key ci.pub --role view --stack shop', "up to 64"),
-        (f"{ADD} --stack a,b", "up to 50"),
-        (f"{ADD} --expires 2020-01-01", "in the past"),
-        (f"{ADD} --expires 2999-02-30", "neither a date nor a time"),
-        (f"{ADD} --expires 2999-01-01T12:00:00", "neither a date nor a time"),
-        (f"{ADD} --expires 0", "write a duration"),
-        (f"{ADD} --expires=", "write a duration"),
-        (f"{ADD} --role view --allow bind=/srv", "cannot have privileges"),
-        (f"{ADD} --allow mount=/srv", "write KIND=VALUE"),
+        ("add twin --key other.pub --role view --stack shop", "first already"),
+        ('add a"b --key ci.pub --role view --stack shop', r"key name.* 64\b"),
+        (f"{ADD} --stack a,b", r"'a,b'.* 50\b"),
+        (f"{ADD} --expires 2020-01-01", r"2020-01-01.* past"),
+        (f"{ADD} --expires 2999-02-30", r"2999-02-30.* date"),
+        (f"{ADD} --expires 2999-01-01T12:00:00", r"2999-01-01T12:00:00.* date"),
+        (f"{ADD} --expires 0", r"--expires .*90d"),
+        (f"{ADD} --expires=", r"--expires .*90d"),
+        (f"{ADD} --role view --allow bind=/srv", r"view .*read-only"),
+        (f"{ADD} --allow mount=/srv", r"mount=/srv.*KIND=VALUE"),
         (f"{ADD} --key missing.pub", "No such file"),
     ],
 )
@@ -158,7 +159,7 @@ async def test_privileges_that_amount_to_root_are_named(manager: Door) -> None:
     assert (await manager.call("POST", "/services/create", spec))[0] == 201
     printed = await access(manager, f"{ADD} --allow capability=cap_sys_admin --allow port=25")
     first, second = (line for line in printed.splitlines() if line.startswith("warning"))
-    assert "capability=SYS_ADMIN" in first and "shop_proxy has bind=/run/docker.sock" in second
+    assert "capability=SYS_ADMIN" in first and "shop_proxy" in second and "bind=/run/docker.sock" in second
     assert "warning" not in await access(manager, "add viewer --key other.pub --role view --stack shop")
 
 
@@ -185,7 +186,7 @@ async def test_the_file_follows_the_role_of_the_host(manager: Door) -> None:
 
 async def test_adding_fails_if_no_manager_lets_the_key_in(manager: Door, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh_login, "check", lambda: ManagerLogin(problems=["it has no user"]))
-    with pytest.raises(ClientError, match="no manager lets access keys log in"):
+    with pytest.raises(ClientError, match=r"no manager .*log in"):
         await access(manager, ADD)
 
 
@@ -263,7 +264,7 @@ async def test_a_grant_adds_to_a_key_and_says_what_it_exposes(manager: Door) -> 
     for flag in ("--dry-run", ""):
         assert manager.store.view().all(AccessKey) == [before]
         printed = await access(manager, f"grant CI --allow volume-ro=files {flag}")
-        assert "can read all files in volume files (used by ftp)" in printed and "with port" not in printed
+        assert re.search(r"volume-ro=files.* read .*\bftp\b", printed) and "with port" not in printed
     [key] = manager.store.view().all(AccessKey)
     assert (key.id, key.expires_at, key.grant.allow) == (
         before.id,
@@ -282,7 +283,7 @@ async def test_a_grant_does_not_bring_back_a_key_that_was_just_removed(manager: 
     _, listed = await manager.call("GET", KEYS)
     await access(manager, "rm ci")
     monkeypatch.setattr(Client, "get", lambda *_: listed)
-    with pytest.raises(ClientError, match="changed or removed meanwhile"):
+    with pytest.raises(ClientError, match=r"key ci .*meanwhile"):
         await access(manager, "grant ci --allow port=25")
 
 
@@ -296,7 +297,7 @@ async def test_the_module_adds_a_grant(manager: Door) -> None:
     assert (await run(True))["exposes"] == ["with secret=a, the key can read the value of secret a"]
     assert [(await run())["changed"] for _ in range(2)] == [True, False]
     assert (await run())["key"]["Grant"]["Allow"] == ["port=25/tcp", "secret=a"]
-    assert "does not change role" in (await run(role="view"))["msg"]
+    assert re.search(r"state=granted .*role", (await run(role="view"))["msg"])
 
 
 @pytest.mark.parametrize(
@@ -314,9 +315,9 @@ async def test_a_key_near_its_expiry_is_a_problem(manager: Door, life: str, word
 async def test_a_grant_is_checked_for_typos_lists_and_patterns(manager: Door) -> None:
     await manager.call("POST", "/secrets/create", {"Name": "known", "Data": "eA=="})
     printed = await access(manager, f"{ADD} --allow volume-ro=dta --allow network=host --allow secret=known")
-    assert "there is no volume dta yet" in printed and "no network" not in printed and "no secret" not in printed
+    assert "no volume dta" in printed and "no network" not in printed and "no secret" not in printed
     for entry in ("volume=*", "volume=a,network=b", "secret=a,b"):
-        with pytest.raises(ClientError, match="cannot allow"):
+        with pytest.raises(ClientError, match=f"{re.escape(entry)}.*(wildcards|comma)"):
             await access(manager, f"grant ci --allow {entry}")
 
 
@@ -324,4 +325,4 @@ async def test_a_key_that_reserves_another_stacks_names_gets_a_warning(manager: 
     secret = {"Name": "shop_api_key", "Data": "eA==", "Labels": {"com.docker.stack.namespace": "shop"}}
     await manager.call("POST", "/secrets/create", secret)
     assert "reserved" not in await access(manager, ADD)
-    assert "stack shop has shop_api_key" in await access(manager, f"{ADD}_api --replace")
+    assert re.search(r"reserved .*stack shop .*shop_api_key", await access(manager, f"{ADD}_api --replace"))

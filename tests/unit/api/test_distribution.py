@@ -143,7 +143,7 @@ async def test_the_create_and_update_that_follow_repeat_the_warning(world):
     engine.image, engine.answer = copy_of(PRIVATE, "pulled"), DOWN
     spec = service(f"{PRIVATE}@{OLD}")
     [warning] = (await door.call("GET", f"/distribution/{PRIVATE}/json"))[1]["Warnings"]
-    assert "connection refused" in warning and "may be outdated" in warning
+    assert "connection refused" in warning and "outdated" in warning
     assert (await door.call("POST", "/services/create", service("other", "other")))[1]["Warnings"] is None
     status, created = await door.call("POST", "/services/create", spec)
     assert (status, created["Warnings"]) == (201, [warning])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import re
 from typing import Any
 
 import pytest
@@ -79,12 +80,12 @@ async def test_a_connection_serves_several_requests(keyed: Keyed) -> None:
 async def test_an_unknown_or_expired_key_is_told_so(keyed: Keyed) -> None:
     await keyed.add_key("old", "deploy", expires_at="2020-01-02T03:04:05Z")
     for key, text in (
-        ("old", "expired at 2020-01-02 03:04:05 UTC; an administrator can renew"),
-        ("c", "was removed"),
-        ("", "was removed"),
+        ("old", r"2020-01-02 03:04:05 UTC.*swarm access grant old --expires"),
+        ("c", "removed"),
+        ("", "removed"),
     ):
         status, answer = await keyed.call("GET", "/_ping", key=key)
-        assert status == 401 and text in answer["message"]
+        assert (status, answer["kind"]) == (401, "access-key") and re.search(text, answer["message"])
 
 
 async def test_a_host_that_cannot_confirm_the_keys_serves_none(keyed: Keyed) -> None:

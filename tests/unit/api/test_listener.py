@@ -1,6 +1,7 @@
 """The front door's socket, with and without systemd, and what a stop does to its clients."""
 
 import asyncio
+import re
 import socket
 
 import pytest
@@ -31,7 +32,7 @@ def test_without_systemd_the_agent_binds_and_removes_the_socket(path):
     listen(path, "root").close()  # left by a killed agent
     with listening(path, "root"):
         assert path.stat().st_mode & 0o777 == 0o660
-        with pytest.raises(ListenError, match="another process serves"):
+        with pytest.raises(ListenError, match=rf"another process .*{path}"):
             listen(path, "root")
     assert not path.exists()
 
@@ -41,7 +42,7 @@ def test_the_agent_binds_its_own_socket_if_that_of_systemd_is_unlinked(path, sys
     with listening(path, "root") as own, socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))
         own.accept()[0].close()
-    assert "swarm-agent.socket does not listen" in caplog.text
+    assert re.search(r"swarm-agent\.socket .*`swarm init`", caplog.text)
 
 
 async def test_a_stop_finishes_accepted_requests_and_leaves_later_ones_to_the_next_process(path, systemd):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -507,23 +508,23 @@ async def test_auxiliary_addresses_are_kept_and_shown(swarm: Door) -> None:
         (
             {"IPAM": {"Config": [{"Subnet": "fd00:77::/64"}]}},
             400,
-            "subnet fd00:77::/64 requires --ipv6",
+            r"fd00:77::/64 .*--ipv6",
         ),
         (
             {"IPAM": {"Config": [{"Subnet": "10.77.0.0/24", "AuxiliaryAddresses": {"a": "10.78.0.1"}}]}},
             400,
-            "subnet 10.77.0.0/24 does not contain auxiliary address a=10.78.0.1",
+            r"10\.77\.0\.0/24 .*a=10\.78\.0\.1",
         ),
         (
             {"IPAM": {"Config": [{"Subnet": "10.77.0.0/24", "AuxiliaryAddresses": {"a": "x"}}]}},
             400,
-            "invalid auxiliary address a=x",
+            r"invalid .*a=x",
         ),
     ],
 )
 async def test_invalid_overlay_options_are_rejected(swarm: Door, body: dict[str, Any], status: int, words: str) -> None:
     answered, answer = await swarm.call("POST", "/networks/create", {"Name": "net", "Driver": "overlay", **body})
-    assert answered == status and words in answer["message"], answer
+    assert answered == status and re.search(words, answer["message"]), answer
     assert swarm.store.view().by_name(Network, "net") is None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import ssl
 
 import pytest
@@ -69,26 +70,28 @@ async def test_a_test_reaches_mail_ntfy_a_webhook_and_the_heartbeat(swarm, decla
 async def test_a_failed_test_fails_and_the_secret_lasts_as_long_as_its_setting(swarm, declare, hooks):
     await declare(f"heartbeat=http://{hooks.at}/old")
     await declare(f"heartbeat=http://{hooks.at}/wrong")
-    with pytest.raises(ClientError, match="did not reach heartbeat"):
+    with pytest.raises(ClientError, match="reach heartbeat"):
         await ctl(swarm, "notify", "test")
     [secret] = swarm.store.view().all(Secret)
-    assert "in use by the cluster" in (await swarm.call("DELETE", f"/secrets/{secret.id}"))[1]["message"]
+    assert re.search(
+        r"in use .*label swarm\.notify", (await swarm.call("DELETE", f"/secrets/{secret.id}"))[1]["message"]
+    )
     await ctl(swarm, "notify", "off")
     assert swarm.store.view().all(Secret) == []
-    with pytest.raises(ClientError, match="has no addresses"):
+    with pytest.raises(ClientError, match="swarm notify set FILE"):
         await ctl(swarm, "notify", "test")
 
 
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("# nothing", "it has 0 addresses"),
-        ("hunter2@example.test", "line 1 is neither"),
+        ("# nothing", r"\b0 addresses"),
+        ("hunter2@example.test", r"line 1 .*neither"),
         ("json://localhost\nhttps://localhost/hunter2", r"https \(line 2\).*jsons://"),
         ("ntfy://me:a@hunter2@localhost/x", "%40"),
-        ("json://localhost/hunter2,json://localhost/b", "one address and nothing else"),
-        ("json://localhost/hunter2 # team", "one address and nothing else"),
-        ("heartbeat=file:///hunter2", "needs an http"),
+        ("json://localhost/hunter2,json://localhost/b", r"line 1 .*one address"),
+        ("json://localhost/hunter2 # team", r"line 1 .*one address"),
+        ("heartbeat=file:///hunter2", r"line 1.* heartbeat .*https://"),
         ("json://localhost/hunter2\n" * 2, "twice"),
         ("".join(f"json://localhost/{number}\n" for number in range(11)), "1 to 10"),
     ],

@@ -195,7 +195,7 @@ async def test_an_unreachable_engine_gives_503(tmp_path: Path, leftover: bool) -
     async with open_door(tmp_path, socket) as door:
         status, answer = await door.call("GET", "/v1.41/containers/json")
         assert status == 503
-        assert answer["message"].startswith(f"cannot reach the engine at unix://{socket}: ")
+        assert re.search(rf"reach .*unix://{socket}:", answer["message"])
         upload = b"POST /build HTTP/1.1\r\nContent-Length: 5000000\r\n\r\n" + b"x" * 5_000_000
         assert (await door.raw(upload, end=True)).startswith(b"HTTP/1.1 503 ")
 

@@ -125,12 +125,17 @@ async def test_a_label_of_a_service_gets_a_warning(door, engine):
     status, answer = await door.call("POST", "/v1.41/containers/create", body)
     assert (status, answer["Id"], engine.seen) == (201, "c0ffee", [("/containers/create", body)])
     [warning] = answer["Warnings"]
-    assert "swarm.http.host has no effect on a plain container" in warning
+    assert "swarm.http.host" in warning and "plain container" in warning
 
 
 async def test_a_volume_with_a_label_of_a_service_is_refused(door, engine):
     status, answer = await door.call("POST", "/v1.41/volumes/create", {"Labels": {"swarm.volumes": "managed"}})
-    assert status == 400 and "swarm.volumes has no effect on a volume" in answer["message"] and engine.seen == []
+    assert (
+        status == 400
+        and "swarm.volumes" in answer["message"]
+        and "on a volume" in answer["message"]
+        and engine.seen == []
+    )
     for body in ({"Name": "data", "Labels": None}, {"Name": "data", "Labels": {"swarm.tier": "fast"}, "Other": 1}):
         assert (await door.call("POST", "/v1.41/volumes/create", body))[0] == 201
         assert engine.seen.pop() == ("/volumes/create", body)
@@ -206,7 +211,7 @@ async def test_a_requested_address_is_passed_to_the_managers(door):
     ("given", "text"),
     [
         ({"IPv4Address": "odd"}, "invalid IPv4 address: odd"),
-        ({"IPv6Address": "fd00::9"}, "are derived from IPv4"),
+        ({"IPv6Address": "fd00::9"}, "use --ip"),
     ],
 )
 async def test_invalid_ipv4_and_explicit_ipv6_addresses_are_rejected(door, given, text):
@@ -256,7 +261,7 @@ async def test_a_container_that_has_not_started_gets_more_aliases_and_keeps_its_
     assert door.node.attachments.asked == []
     config["EndpointConfig"]["IPAMConfig"] = {"IPv4Address": "10.0.1.9"}
     status, answer = await door.call("POST", f"/v1.41/networks/{OPEN.id}/connect", config)
-    assert status == 409 and "has address 10.0.1.7 on network net-here" in answer["message"]
+    assert status == 409 and "10.0.1.7" in answer["message"] and "net-here" in answer["message"]
 
 
 async def test_a_container_is_reconnected_when_its_new_settings_are_refused(door, engine):

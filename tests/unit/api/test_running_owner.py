@@ -1,5 +1,7 @@
 """A host that counts as down keeps its volumes while gossip hears it."""
 
+import re
+
 import pytest
 
 from tests.unit.api.kit import NODE_ID, make_node
@@ -18,6 +20,6 @@ async def test_its_volume_gets_no_second_writer(swarm, method, path, body):
     await swarm.store.update(lambda tx: [tx.create(owner), tx.create(kit.volume("db", owner))])
     swarm.node.role.heard.add(owner.id)
     status, answer = await swarm.call(method, f"/swarm-agent/v1/{path}", body)
-    assert status == 409 and "far still runs" in answer["message"]
+    assert status == 409 and re.search(r"far .* db .*second writer", answer["message"])
     swarm.node.role.heard.clear()
-    assert "still runs" not in str(await swarm.call(method, f"/swarm-agent/v1/{path}", body))
+    assert "second writer" not in str(await swarm.call(method, f"/swarm-agent/v1/{path}", body))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import random
+import re
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -123,7 +124,7 @@ async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Do
     await create(led, "picky", 1, template={"Placement": {"Constraints": ["node.labels.disk==ssd"]}})
     printed = await shows(led, "no suitable node (scheduling constraints not satisfied on 2 nodes)", "explain", "picky")
     assert "0 of 1 replica is running" in printed
-    assert "second: constraint node.labels.disk==ssd is not satisfied: the node's value is not set" in printed
+    assert re.search(r"second: .*node\.labels\.disk==ssd .*not set", printed)
     await set_node(led, "second", labels={"disk": "ssd"})
     await shows(led, "1 of 1 replica is running", "explain", "picky")
     task = led.store.view().all(Task)[0]
@@ -131,8 +132,9 @@ async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Do
     await set_node(led, "second", labels={"disk": "hdd"})
     printed = await shows(led, "node.labels.disk==ssd is not satisfied: the node's value is 'hdd'", "explain", "picky")
     assert "ended on node second: rejected: assigned node no longer meets constraints" in printed
-    with pytest.raises(ClientError, match="no service, task or node nobody"):
+    with pytest.raises(ClientError, match="nobody") as refusal:
         await ctl(led, "explain", "nobody")
+    assert refusal.value.status == 404
 
 
 async def test_rebalance_spreads_tasks_and_explain_reports_the_reason(led: Door) -> None:
@@ -160,14 +162,14 @@ async def test_automatic_rebalancing_is_turned_on_and_off(led: Door) -> None:
     _, swarm = await led.call("GET", "/v1.41/swarm")
     wrong = {**swarm["Spec"], "Labels": {"swarm.rebalance": "sometimes"}}
     status, answer = await led.call("POST", f"/v1.41/swarm/update?version={swarm['Version']['Index']}", wrong)
-    assert status == 400 and "'sometimes' is neither auto nor off" in answer["message"]
+    assert status == 400 and "swarm.rebalance: 'sometimes'" in answer["message"]
 
 
 async def test_an_invalid_schedule_is_rejected_and_a_valid_one_is_explained(led: Door) -> None:
     spec = {"Name": "night", "TaskTemplate": {"ContainerSpec": {"Image": "x"}}, "Mode": {"ReplicatedJob": {}}}
     bad = {**spec, "Labels": {"swarm.job.cron": "61 * * * *"}}
     status, answer = await led.call("POST", "/v1.41/services/create", bad)
-    assert status == 400 and "label swarm.job.cron: '61' in the minute is not within 0-59" in answer["message"]
+    assert status == 400 and re.search(r"swarm\.job\.cron: '61'.* 0-59", answer["message"])
     good = {**spec, "Labels": {"swarm.job.cron": "0 3 1 1 *"}}
     assert (await led.call("POST", "/v1.41/services/create", good))[0] == 201
     printed = await ctl(led, "explain", "night")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from swarm_agent.manager.control import levels
@@ -40,7 +42,7 @@ async def test_a_move_starts_once_and_can_be_cancelled(cluster):
     _, first = await cluster.call("POST", f"{PATH}/db/move", {"Node": "b"})
     _, again = await cluster.call("POST", f"{PATH}/db/move", {"Node": "b"})
     assert (first["State"], first["Move"]["Target"], again["Move"]["ID"]) == ("moving", "b", first["Move"]["ID"])
-    assert "is moving" in (await cluster.call("DELETE", f"{PATH}/db"))[1]["message"]
+    assert "swarm volume move db --cancel" in (await cluster.call("DELETE", f"{PATH}/db"))[1]["message"]
     await cluster.call("DELETE", f"{PATH}/db/move")
     _, [listed] = await cluster.call("GET", PATH)
     assert (listed["Hostname"], listed["Size"], listed["LastMove"]["Error"]) == ("a", 5, "a user cancelled the move")
@@ -57,7 +59,7 @@ async def test_a_volume_in_use_is_not_deleted_and_explain_names_it(cluster):
         "POST", "/services/create", service("pg", "db", **{"swarm.volumes": "managed"})
     )
     assert (status, created["Warnings"]) == (201, None)
-    assert "is used by pg" in (await cluster.call("DELETE", f"{PATH}/db"))[1]["message"]
+    assert "used by pg" in (await cluster.call("DELETE", f"{PATH}/db"))[1]["message"]
     assert "managed volume db is ready on a" in (await cluster.call("GET", "/swarm-agent/v1/explain/pg"))[1]["Facts"]
     await cluster.call("DELETE", "/services/pg")
     assert (await cluster.call("DELETE", f"{PATH}/db?keep_data=yse"))[0] == 400
@@ -69,8 +71,8 @@ async def test_a_volume_in_use_is_not_deleted_and_explain_names_it(cluster):
 async def test_a_service_without_the_label_is_warned(cluster):
     _, plain = await cluster.call("POST", "/services/create", service("one", "other"))
     _, sharing = await cluster.call("POST", "/services/create", service("two", "db"))
-    assert plain["Warnings"][0].startswith("volume other is not managed")
-    assert sharing["Warnings"][0].startswith("volume db is managed, so the service's tasks run only on its node, a")
+    assert re.search(r"volume other .*not managed", plain["Warnings"][0])
+    assert re.search(r"\ba; .*swarm volume release db", sharing["Warnings"][0])
 
 
 async def test_the_settings_give_new_services_the_label_except_on_nfs(cluster):
@@ -96,4 +98,4 @@ async def test_the_settings_give_new_services_the_label_except_on_nfs(cluster):
 
 async def test_the_label_needs_the_feature_level(swarm):
     _, refusal = await swarm.call("POST", "/services/create", service("pg", "db", **{"swarm.volumes": "managed"}))
-    assert "a managed volume needs feature level 3" in refusal["message"]
+    assert re.search(r"managed volume .*level 3", refusal["message"])

@@ -73,14 +73,14 @@ def test_a_time_takes_the_newest_backup_up_to_it_and_never_a_later_one():
 
 @pytest.mark.parametrize("term", ["", "yesterday"])
 def test_earlier_data_of_the_name_needs_its_id(term):
-    with pytest.raises(ClientError, match="there is no backup"):
+    with pytest.raises(ClientError, match="no backup"):
         make_list("db", 3, series="other").choose_backup(term, ignore)
 
 
 def test_volumes_that_are_saved_together_come_from_one_instant():
     lists = [make_list("db", 9, 5, 3), make_list("ee", 9, 3), make_list("ff", 4, 2, jobs="other")]
     assert {it.id for it in choose_together(lists, "ee03", ignore).values()} == {"db03", "ee03", "ff02"}
-    with pytest.raises(ClientError, match="volume ee has no backup from the same instant"):
+    with pytest.raises(ClientError, match=r"volume ee .*instant .*db05"):
         choose_together(lists, "db05", ignore)
 
 
@@ -89,5 +89,5 @@ def test_a_volume_whose_backups_began_later_or_have_ended_is_left_out():
     for term, expected in (("latest", "db09"), ("2020-01-04", "db03")):
         assert [it.id for it in choose_together(lists, term, ignore).values()] == [expected]
     lists[0].health["Failed"] = True
-    with pytest.raises(ClientError, match="volume aa has no backup from the same instant"):
+    with pytest.raises(ClientError, match=r"volume aa .*instant"):
         choose_together(lists, "latest", ignore)

@@ -1,6 +1,7 @@
 """The leader's side of backups: the real API, store and loop. The tests move the clock and play the hosts."""
 
 import random
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -20,24 +21,30 @@ from tests.unit.backups.bench import HOUR, MINUTE, V1
 @pytest.mark.parametrize(
     ("names", "backup", "error"),
     [
-        (["db"], {"password": "other"}, "secret that does not exist"),
-        (["db"], {"repository": "s3:https://s3.example.com/b", "keys": "password"}, "secret password is not valid"),
-        (["db"], {"volumes": "/other"}, "no managed volume at /other"),
+        (["db"], {"password": "other"}, r"swarm\.backup\.password .*not exist"),
+        (
+            ["db"],
+            {"repository": "s3:https://s3.example.com/b", "keys": "password"},
+            r"secret password .*AWS_ACCESS_KEY_ID",
+        ),
+        (["db"], {"volumes": "/other"}, r"swarm\.backup\.volumes.* /other"),
         (["db", "wal"], {"command": "dump"}, "2 volumes"),
     ],
 )
 async def test_labels_that_cannot_work_are_refused_at_once(bench, names, backup, error):
-    assert error in await bench.service(*names, status=400, **backup)
+    assert re.search(error, await bench.service(*names, status=400, **backup))
 
 
 async def test_two_services_cannot_back_up_one_volume(bench):
     await bench.service("db")
-    assert "app already backs up volume db" in await bench.service("db", name="other", status=400)
+    assert re.search(
+        r"service app .*volume db.*swarm\.backup\.volumes", await bench.service("db", name="other", status=400)
+    )
 
 
 async def test_the_password_cannot_be_removed_while_a_service_needs_it(bench):
     await bench.service("db")
-    assert "in use by the backups of app" in await bench.call("DELETE", "/secrets/password", status=400)
+    assert re.search(r"'password'.* backups .*app", await bench.call("DELETE", "/secrets/password", status=400))
 
 
 async def test_a_removed_service_leaves_its_backups_without_a_schedule(bench):
@@ -92,7 +99,7 @@ async def test_a_backup_fails_while_the_owner_is_down(bench):
     await bench.service("db", schedule="@hourly")
     await bench.power("host1", "down")
     await bench.wait(HOUR)
-    assert "host1, is down" in bench.health().problem
+    assert re.search(r"host1.* down", bench.health().problem)
 
 
 async def test_a_job_survives_a_new_leader_and_a_short_fault_but_not_a_long_one(bench):
@@ -136,7 +143,7 @@ async def test_a_volume_that_starts_empty_begins_a_new_series(bench):
     await bench.store.update(lambda tx: records.replace_data(tx, "db", "host1", DataOrigin.EMPTY, rng=random.Random()))
     await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)  # before the loop looks
     assert bench.state().series != bench.snapshots["db"][0].series
-    assert "only backups of earlier data" in await bench.restore(To="copy", status=404)
+    assert "earlier data" in await bench.restore(To="copy", status=404)
 
 
 # --- restores --------------------------------------------------------------------------------------------------------
@@ -145,7 +152,7 @@ async def test_a_volume_that_starts_empty_begins_a_new_series(bench):
 async def test_a_restore_needs_consent_for_the_present_generation(bench):
     await bench.backed_up("db")
     assert "ReplaceGeneration" in await bench.restore(status=409)
-    assert "has changed since" in await bench.restore(ReplaceGeneration=0, status=409)
+    assert re.search(r"volume db .*changed", await bench.restore(ReplaceGeneration=0, status=409))
     assert not (await bench.restore(DryRun=True))["Job"]
     assert bench.orders() == []
 
@@ -199,7 +206,7 @@ async def test_a_restore_to_a_new_volume_never_takes_an_existing_name(bench):
 
 async def test_a_recovery_keeps_the_volumes_of_a_task_together(bench):
     await bench.backed_up("db", "wal")
-    assert "is not down" in await bench.call("GET", f"{V1}/recovery/host1", status=409)
+    assert re.search(r"host1 .*swarm volume move", await bench.call("GET", f"{V1}/recovery/host1", status=409))
     await bench.power("host1", "down")
     plan = await bench.call("GET", f"{V1}/recovery/host1")
     assert [it["Volume"] for it in plan] == ["db", "wal"]
@@ -222,7 +229,9 @@ async def test_a_recovery_names_a_copy_on_another_host(bench):
     report = VolumeReport(set_aside=[SetAside(id="old", name="db", volume_id="db")])
     await bench.store.update(lambda tx: tx.create(HostVolumes(id="host2", report=report)))
     await bench.power("host1", "down")
-    assert "host2 has a copy" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
+    assert re.search(
+        r"host2 .*newer.*swarm volume inspect db", (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
+    )
 
 
 @pytest.mark.parametrize(("generation", "year", "is_named"), [(1, "2001", False), (2, "2001", True), (1, "2201", True)])
@@ -244,7 +253,7 @@ async def test_a_recovery_gives_way_to_a_host_that_returns_in_time(bench):
     await bench.power("host1", "ready")
     await bench.finish("host2")
     assert (bench.volume().node_id, bench.volume().generation) == ("host1", 1)
-    assert "host1 is back" in bench.state().outcomes[0].error
+    assert re.search(r"host1 .*newer", bench.state().outcomes[0].error)
 
 
 async def test_a_recovery_warns_if_the_repository_lacks_the_last_backup(bench):
@@ -255,7 +264,7 @@ async def test_a_recovery_warns_if_the_repository_lacks_the_last_backup(bench):
     del bench.snapshots["db"][0]
     await bench.call("POST", f"{V1}/volumes/db/backups/refresh", {"Node": "host2"})
     await bench.finish("host2")
-    assert "lacks the last backup" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
+    assert re.search(r"lacks .*last backup", (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0])
 
 
 async def test_a_restore_that_fell_back_has_failed(bench):
@@ -295,9 +304,9 @@ async def on_disk(bench):
 
 
 async def test_a_backup_that_stayed_behind_is_listed_with_its_host(on_disk):
-    assert "host1, and would be lost" in (await on_disk.call("GET", f"{V1}/volumes/db"))["BackupWarning"]
+    assert re.search(r"host1.* lost", (await on_disk.call("GET", f"{V1}/volumes/db"))["BackupWarning"])
     await on_disk.change(Volume, "db", node_id="host2", hostname="host2", generation=2)
-    assert "on the disk of host1" in await on_disk.restore(ReplaceGeneration=2, status=409)
+    assert "--to NEW_VOLUME --node host1" in await on_disk.restore(ReplaceGeneration=2, status=409)
     assert (await on_disk.restore(To="copy", Node="host1", DryRun=True))["Hostname"] == "host1"
     await on_disk.call("POST", f"{V1}/volumes/db/backups")
     assert on_disk.state().job.may_create
@@ -314,4 +323,4 @@ async def test_a_recovery_does_not_count_on_a_backup_on_the_lost_host(on_disk):
     await on_disk.finish("host2")
     entry = (await on_disk.call("GET", f"{V1}/recovery/host1"))[0]
     assert ("Snapshot" in entry, "Problem" in entry) == (False, False)
-    assert "only on the disk of host1" in entry["Warnings"][0]
+    assert re.search(r"only .*disk .*host1", entry["Warnings"][0])

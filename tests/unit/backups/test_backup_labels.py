@@ -34,22 +34,22 @@ def test_a_number_keeps_the_last_backups():
 @pytest.mark.parametrize(
     ("labels", "error"),
     [
-        ({"shedule": "@daily"}, "swarm.backup.shedule is not known"),
-        ({"schedule": "daily"}, "is not a schedule"),
-        ({"keep": "0"}, "how many backups to keep"),
-        ({"keep": "daily=1,daily=2"}, "at most once"),
-        ({"repository": None}, "need the label swarm.backup.repository"),
-        ({"password": None}, "need the label swarm.backup.password"),
-        ({"keys": None}, "need the label swarm.backup.keys"),
-        ({"repository": "/mnt/backups"}, "keys has no effect"),
-        ({"repository": "backups"}, "absolute folder"),
-        ({"repository": "/mnt/../etc"}, "absolute folder"),
+        ({"shedule": "@daily"}, r"swarm\.backup\.shedule .*not known"),
+        ({"schedule": "daily"}, r"swarm\.backup\.schedule: 'daily'"),
+        ({"keep": "0"}, r"swarm\.backup\.keep: '0'"),
+        ({"keep": "daily=1,daily=2"}, r"swarm\.backup\.keep: 'daily=1,daily=2'"),
+        ({"repository": None}, r"need .*swarm\.backup\.repository"),
+        ({"password": None}, r"need .*swarm\.backup\.password"),
+        ({"keys": None}, r"need .*swarm\.backup\.keys"),
+        ({"repository": "/mnt/backups"}, r"swarm\.backup\.keys .*no effect"),
+        ({"repository": "backups"}, r"swarm\.backup\.repository: .*absolute"),
+        ({"repository": "/mnt/../etc"}, r"swarm\.backup\.repository: .*absolute"),
         ({"repository": "s3:https://s3.example.com"}, "BUCKET"),
         ({"repository": "sftp://me@-oOption/path"}, "USER@HOST"),
-        ({"command": "dump", "max_pause": "1m"}, "pauses nothing"),
+        ({"command": "dump", "max_pause": "1m"}, r"swarm\.backup\.max_pause .*swarm\.backup\.command"),
         ({"command": " "}, "empty"),
-        ({"max_pause": "off"}, "needs a pause"),
-        ({"volumes": "data"}, "paths in the container"),
+        ({"max_pause": "off"}, r"swarm\.backup\.max_pause: .*30s"),
+        ({"volumes": "data"}, r"swarm\.backup\.volumes: 'data'"),
     ],
 )
 def test_bad_labels_are_refused(labels, error):
@@ -58,7 +58,7 @@ def test_bad_labels_are_refused(labels, error):
 
 
 def test_a_password_in_the_repository_is_refused_and_not_shown():
-    with pytest.raises(ValueError, match="without spaces or passwords") as refusal:
+    with pytest.raises(ValueError, match=r"swarm\.backup\.repository: .*passwords") as refusal:
         plan(repository="s3:https://me:hunter2@s3.example.com/bucket")
     assert "hunter2" not in str(refusal.value)
 
@@ -76,11 +76,11 @@ def test_keys_for_sftp_are_a_private_key_and_the_host_keys():
 @pytest.mark.parametrize(
     ("place", "secret", "error"),
     [
-        (S3, "AWS_ACCESS_KEY_ID=c2VjcmV0", "no line AWS_SECRET_ACCESS_KEY"),
-        (S3, "c2VjcmV0", "may only hold"),
-        (S3, "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\nRESTIC_PASSWORD=c2VjcmV0", "may only hold"),
+        (S3, "AWS_ACCESS_KEY_ID=c2VjcmV0", "AWS_SECRET_ACCESS_KEY="),
+        (S3, "c2VjcmV0", "NAME=VALUE"),
+        (S3, "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\nRESTIC_PASSWORD=c2VjcmV0", "NAME=VALUE"),
         (SFTP, KEY, "ssh-keyscan"),
-        (SFTP, HOST_KEY, "one private SSH key"),
+        (SFTP, HOST_KEY, "one private"),
     ],
 )
 def test_unusable_keys_are_refused_and_not_shown(place, secret, error):

@@ -1,6 +1,7 @@
 """A password that does not open the existing backups is a problem at once, and not only at the next backup."""
 
 import base64
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -31,7 +32,10 @@ async def test_a_new_password_is_tested_and_the_problem_names_the_one_that_worke
         await use(bench, secret)
         await bench.finish(error=WRONG)
         assert bench.health().state == "failed"
-        assert f"secret {secret} does not open" in bench.health().problem and "to password," in bench.health().problem
+        assert (
+            re.search(rf"secret {secret} .*restic key add", bench.health().problem)
+            and "to password," in bench.health().problem
+        )
     await use(bench, "password")
     await bench.finish()
     assert (bench.health().state, bench.orders()) == ("ok", [])

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import os
+import re
 import shutil
 import subprocess
 
@@ -101,7 +102,7 @@ async def test_a_peer_may_reboot_and_is_replaced_if_it_stays_away(cluster, bench
     await peer.lose()
     await cluster.settle()
     assert (cluster.holders(), cluster.survivor(owner)) == ({owner}, None)
-    assert "no running host besides host1" in bench.health().warning
+    assert "besides host1" in bench.health().warning
     await cluster.settle(300)
     assert_safe(cluster, first)
 
@@ -124,7 +125,7 @@ async def test_a_backup_goes_past_a_silent_peer_and_fails_without_any(cluster, b
     assert files(third) == files(owner)
     await third.stop()
     outcome = await cluster.job("backups")
-    assert "the backup is only on host1" in outcome.error
+    assert "only on host1" in outcome.error
     assert bench.health().failed and cluster.survivor(owner) == second
     await peer.start()
     await third.start()
@@ -139,8 +140,8 @@ async def test_a_full_host_takes_no_copy(cluster, bench):
     await succeed("mount", "-t", "tmpfs", "-o", "size=1m", "full", full)
     try:
         outcome = await cluster.job("backups")
-        assert "only on host1: host2: the host needs" in outcome.error
-        assert "host2: the host needs" in bench.health().problem
+        assert re.search(r"only on host1: host2: .* free", outcome.error)
+        assert re.search(r"host2: .* free", bench.health().problem)
         await cluster.settle()
         await cluster.add("host4")
         await cluster.settle(130)
@@ -200,7 +201,7 @@ async def test_a_damaged_file_is_not_taken_for_a_copy(cluster, bench):
     pack.write_bytes(bytes(pack.stat().st_size))
     await peer.wipe()
     await cluster.settle()
-    assert f"{pack.name} is damaged" in bench.health().problem
+    assert re.search(rf"{pack.name} .*damaged", bench.health().problem)
     assert cluster.survivor(owner) is None
 
 
@@ -232,7 +233,7 @@ async def test_a_repository_is_only_begun_again_on_request_and_the_old_one_stays
     owner, peer, third = cluster.roles()
     await peer.stop()
     await owner.wipe()
-    assert f"cannot fetch the backups of db from {peer.name}" in (await cluster.job("backups", Init=True)).error
+    assert re.search(rf"fetch .* db from {peer.name}", (await cluster.job("backups", Init=True)).error)
     await peer.lose()
     assert "swarm volume backup db --init" in (await cluster.job("backups")).error
     outcome = await cluster.job("backups", Init=True)
@@ -262,7 +263,7 @@ async def test_one_host_warns_and_the_copy_goes_to_hosts_that_come_and_leaves_th
     for host in cluster.holders():
         await host.wipe()
     await cluster.settle()
-    assert "no host has the last backup" in bench.health().problem
+    assert re.search(r"no host .*last backup", bench.health().problem)
 
 
 async def test_a_new_volume_of_the_same_name_finds_the_backups_and_keeps_them(cluster, bench):
@@ -318,7 +319,7 @@ async def test_a_node_gets_only_the_repository_of_its_running_job(cluster, monke
         with pytest.raises(BackupError, match="not granted"):
             async with host.backups.repositories.visit(there, SyncOpen(name, job)):
                 pass
-    with pytest.raises(BackupError, match="another node answers"):
+    with pytest.raises(BackupError, match="another node"):
         async with one.backups.repositories.visit(replace(there, node_id="host3"), SyncOpen("db", "job")):
             pass
     with pytest.raises(BackupError, match="malformed"):
@@ -354,7 +355,7 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     await cluster.settle(3600, STATE)
     assert state_files.pack(tmp_path / worker, packs[1])
     packs[0].write_text("cut short")
-    with pytest.raises(BackupError, match="several clusters"):
+    with pytest.raises(BackupError, match=r"clusters.*--backup"):
         await fetch()
     chosen, newest, errors = await fetch(first.id[:8])
     assert (chosen, errors) == (first, [f"{packs[0]}: File is not a zip file"])

@@ -41,13 +41,13 @@ async def test_a_failure_is_named_without_the_dumped_data(write, command, error)
 @pytest.mark.parametrize("delivered", [0, 1000, -1])
 async def test_output_that_the_engine_dropped_is_noticed(write, engine, delivered):
     engine.delivers = delivered
-    with pytest.raises(BackupError, match="did not deliver the whole output"):
+    with pytest.raises(BackupError, match="whole output"):
         await write("seq 1000")
 
 
 async def test_a_dump_leaves_the_reserve_of_the_disk_free(write, tmp_path, monkeypatch):
     monkeypatch.setattr(room, "RESERVE", 1 << 60)
-    with pytest.raises(BackupError, match="no room for the dump"):
+    with pytest.raises(BackupError, match="no room"):
         await write("echo rows")
     assert (tmp_path / "dump").read_bytes() == b""
 
@@ -55,7 +55,7 @@ async def test_a_dump_leaves_the_reserve_of_the_disk_free(write, tmp_path, monke
 @pytest.mark.parametrize(("limit", "error"), [("SILENCE", "printed nothing for"), ("LONGEST", "ran for")])
 async def test_the_error_names_the_limit_that_ended_a_command(write, monkeypatch, limit, error):
     monkeypatch.setattr(dump, limit, 0.5)
-    with pytest.raises(BackupError, match=f"was ended, because it {error}"):
+    with pytest.raises(BackupError, match=rf"ended.* {error}"):
         await write("sleep 20")
 
 

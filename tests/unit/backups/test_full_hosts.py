@@ -1,5 +1,6 @@
 """A job that may choose its host avoids a full one. Any other job's error names the host."""
 
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -64,7 +65,7 @@ async def test_the_advice_after_a_failed_restore_of_a_set_restores_the_set(site,
     assert "--together" in findings.suggest_other_backup(bench.store.view(), bench.state(), bench.volume(), job)
 
 
-@pytest.mark.parametrize(("full", "cause"), [(False, "reports no full disk"), (True, "has no reserve left")])
+@pytest.mark.parametrize(("full", "cause"), [(False, "no full disk"), (True, "no reserve")])
 async def test_a_release_that_frees_nothing_says_why(bench, monkeypatch, full, cause):
     await fill(bench, "host1", full=full)
     answers = {"/nodes/host1": await bench.call("GET", "/nodes/host1")}
@@ -76,4 +77,5 @@ async def test_a_release_that_frees_nothing_says_why(bench, monkeypatch, full, c
 async def test_a_lost_volume_without_backups_is_not_said_to_be_restorable(bench):
     await bench.store.update(lambda tx: tx.delete(Node, "host1"))
     problem = (await bench.call("GET", f"{V1}/volumes/db"))["Problem"]
-    assert "swarm volume rm db" in problem and "--empty" in problem and "restore it" not in problem
+    assert "swarm volume rm db" in problem and "--empty" in problem
+    assert not re.search("swarm volume (restore|recover)", problem)

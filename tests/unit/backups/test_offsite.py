@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -123,23 +124,23 @@ async def test_after_a_restore_of_an_older_backup_every_plan_takes_that_one(copi
 
 
 async def test_older_agents_are_named(bench):
-    assert "upgrade the agent on host1" in await bench.call("POST", PATH, SETTING, 400)
+    assert re.search(r"level .*upgrade .*host1", await bench.call("POST", PATH, SETTING, 400))
 
 
 @pytest.mark.parametrize(
     ("change", "error"),
     [
-        ({"Repository": "/mnt/backups"}, "write the off-site repository as"),
-        ({"Repository": f"sftp://user:{SECRET_KEY}@127.0.0.1/path"}, "without spaces or passwords"),
-        ({"Keys": SECRET_KEY}, "keys file is not valid"),
+        ({"Repository": "/mnt/backups"}, "s3:https://HOST/BUCKET"),
+        ({"Repository": f"sftp://user:{SECRET_KEY}@127.0.0.1/path"}, "passwords"),
+        ({"Keys": SECRET_KEY}, r"keys file .*NAME=VALUE"),
         ({"Keys": KEYS + "#" * 70_000}, "at most"),
-        ({"Password": ""}, "give a password"),
-        ({"Password": "short"}, "at least 8 bytes"),
+        ({"Password": ""}, r"state backups.* off.* password"),
+        ({"Password": "short"}, r"password .* 8 bytes"),
     ],
 )
 async def test_a_bad_setting_changes_nothing(hosts, bench, change, error):
     refusal = await bench.call("POST", PATH, SETTING | change, 400)
-    assert error in refusal and SECRET_KEY not in refusal
+    assert re.search(error, refusal) and SECRET_KEY not in refusal
     assert (bench.state(STATE), hosts.probes) == (None, [])
 
 
@@ -163,13 +164,13 @@ async def test_a_copy_that_hangs_is_late(copied, bench):
     assert copied.problem() == ""
     await bench.wait(2 * HOUR)
     await copied.work()
-    assert "it is late: db: it has lacked the last backup" in copied.problem()
+    assert "late: db:" in copied.problem()
 
 
 async def test_a_failure_is_a_problem_until_a_later_try_succeeds(copied, bench):
     copied.error = "no space left on device"
     await copied.back_up()
-    assert "it has failed: db: no space left" in copied.problem()
+    assert "failed: db: no space left" in copied.problem()
     copied.error = ""
     bench.new_leader()
     await bench.wait(5 * MINUTE)
@@ -213,7 +214,9 @@ async def test_a_second_writer_is_a_problem_and_the_next_state_backup_outranks_i
     copied.local[STATE].append(replace(copied.local[STATE][0], id="f" * 64, job="theirs", number=40))
     await bench.call("POST", f"{PATH}/sync")
     await copied.work()
-    assert "another cluster wrote" in copied.problem() and bench.state(STATE).last.number > 40
+    assert (
+        re.search(r"another cluster .*swarm offsite resume", copied.problem()) and bench.state(STATE).last.number > 40
+    )
     await bench.call("POST", f"{PATH}/sync", {"Resume": True})
     assert copied.problem() == ""
 
@@ -223,7 +226,7 @@ async def test_a_restored_cluster_writes_nothing_until_it_resumes_with_its_state
     await bench.call("POST", PATH, SETTING | {"Repository": f"{ADDRESS}/moved"})
     copied.stuck = {"db", STATE}
     await copied.back_up()
-    assert (copied.parts("host3"), copied.probes[-1]) == ([], False) and "it is paused" in copied.problem()
+    assert (copied.parts("host3"), copied.probes[-1]) == ([], False) and "paused" in copied.problem()
     assert "offsite resume" in await bench.call("POST", f"{PATH}/sync", status=409)
     await bench.call("POST", f"{PATH}/sync", {"Resume": True})
     await copied.work()
@@ -287,10 +290,10 @@ async def test_the_module_changes_once_and_not_in_check_mode(module, hosts, benc
     assert (await module(check=True))["changed"] and (bench.state(STATE), hosts.probes) == (None, [False])
     first = await module()
     assert first["changed"] and [it["State"] for it in first["copies"]] == ["ok", "ok", "uncovered"]
-    assert "does not cover wal" in str(first["warnings"])
+    assert "cover wal" in str(first["warnings"])
     index = bench.store.view().index
     assert not (await module(keys=KEYS.strip()))["changed"] and bench.store.view().index == index
-    assert "not that of the state backups" in (await module(password="another one"))["msg"]
+    assert re.search(r"password .*state backups.* secret", (await module(password="another one"))["msg"])
 
     await bench.store.update(offsite.pause_restored_copy)
     assert (await module())["paused"]
@@ -300,9 +303,9 @@ async def test_the_module_changes_once_and_not_in_check_mode(module, hosts, benc
 
 async def test_the_module_follows_the_rights_of_the_keys(module, hosts, bench):
     assert (await module(check=True))["protection"] == "untested"
-    assert "not protected against stolen keys: they can delete" in str((await module())["warnings"])
+    assert re.search(r"not protected .*they can delete", str((await module())["warnings"]))
     hosts.rights = KeyRights(protection=Protection.PROTECTED, append_only=True)
-    assert "needs feature level 6" in (await module(repository=f"{ADDRESS}/new"))["msg"]
+    assert "level 6" in (await module(repository=f"{ADDRESS}/new"))["msg"]
     assert not (await module())["changed"]
     await bench.store.update(lambda tx: levels.raise_to(tx, 6))
     result = await module()

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import io
 import os
+import re
 import shutil
 import subprocess
 
@@ -109,8 +110,8 @@ async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bu
     assert bench.state(STATE) is None
 
     said = await site.set(address, s3.KEYS)
-    assert address in said and "Not covered: wal: it has no backups" in said and "is up to date" in said
-    assert "not protected against stolen keys: the bucket has no versioning" in said
+    assert address in said and re.search(r"Not covered: wal: .*no backups", said) and "is up to date" in said
+    assert re.search(r"not protected .*no versioning", said)
     assert site.password().decode() not in said and s3.SECRET_KEY not in said
     assert (tmp_path / "swarm-state-cluster.key").stat().st_mode & 0o777 == 0o600
     copy = site.status()["db"].last
@@ -141,7 +142,7 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     await site.remove("host1")
     await bench.store.update(offsite.pause_restored_copy)
     assert "offsite resume" in site.problem()
-    with pytest.raises(ClientError, match="has no state backups, but this cluster was restored"):
+    with pytest.raises(ClientError, match=r"-mistyped .*no state backups.* restored"):
         await site.set(f"{server[0]}-mistyped", server[1])
 
     before = sorted((tmp_path / "far").rglob("*"))
@@ -220,7 +221,7 @@ async def test_a_drained_manager_copies_for_the_workers_and_from_another_reposit
     await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough").decode()})
     await bench.plan_state(repository=f"{tmp_path}/folder", keep="1")
     await site.back_up()
-    assert "the content of secret key" in await site.set(*server)
+    assert "secret key" in await site.set(*server)
     assert not site.hosts["host3"].repository.exists()
     assert await plain_restic(tmp_path / "far/db", "dump", "latest", "/data/file") == b"rows"
     await site.job("backups", STATE)
@@ -228,12 +229,12 @@ async def test_a_drained_manager_copies_for_the_workers_and_from_another_reposit
     assert (numbers(bench, STATE), site.problem()) == ([2], "")
 
     (tmp_path / "other").write_text("another password")
-    with pytest.raises(ClientError, match="not that of the state backups"):
+    with pytest.raises(ClientError, match=r"password .*state backups.* secret key"):
         await site.run("set", server[0], "--keys-file", tmp_path / "keys", "--password-file", tmp_path / "other")
     assert "swarm offsite off" in await bench.call("POST", f"{V1}/state-backups", status=409)
     await site.run("off")
     await bench.call("POST", f"{V1}/state-backups")
-    with pytest.raises(ClientError, match="state backups of another cluster"):
+    with pytest.raises(ClientError, match=r"state backups .*another cluster"):
         await site.set(*server)
 
 

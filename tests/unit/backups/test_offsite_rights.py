@@ -88,12 +88,12 @@ class Bucket:
 @pytest.mark.parametrize(
     ("statements", "options", "protection", "summary"),
     [
-        (LIMITED, "--with-lock", "protected", "only grows"),
-        ([WRITE, HIDE, KEEP_VERSIONS], "--with-lock", "protected", "cannot read how long"),
-        (LIMITED, "", "unprotected", "can delete all backups"),
-        (APPEND_ONLY, "", "unprotected", "can overwrite all backups"),
+        (LIMITED, "--with-lock", "protected", "lifecycle rule"),
+        ([WRITE, HIDE, KEEP_VERSIONS], "--with-lock", "protected", "cannot read"),
+        (LIMITED, "", "unprotected", "delete all"),
+        (APPEND_ONLY, "", "unprotected", "overwrite all"),
         (LIMITED, "--with-versioning", "unprotected", "forced deletion"),
-        ([LIST, WRITE | {"Action": ["s3:*"]}], "--with-lock", "unprotected", "delete old versions too"),
+        ([LIST, WRITE | {"Action": ["s3:*"]}], "--with-lock", "unprotected", "can delete old"),
         ([*LIMITED, LIST | {"Action": ["s3:PutBucketVersioning"]}], "--with-lock", "unprotected", "versioning"),
         ([*LIMITED, LIST | {"Action": ["s3:PutLifecycleConfiguration"]}], "--with-lock", "unprotected", "lifecycle"),
         ([*LIMITED, LIST | {"Action": ["s3:PutBucketPolicy"]}], "--with-lock", "unprotected", "policy"),
@@ -109,14 +109,14 @@ def test_the_rights_are_named(server, statements, options, protection, summary):
 def test_an_object_lock_alone_is_no_protection_because_it_ends_for_old_files(server):
     bucket = Bucket(server, [LIST, WRITE | {"Action": ["s3:*"]}])
     server.run_client("retention", "set", "--default", "compliance", "30d", bucket.alias)
-    assert "protects only recent files" in bucket.probe().summary
+    assert "recent files" in bucket.probe().summary
 
 
 async def test_keys_that_cannot_delete_a_lock_are_refused(site, bench, server, tmp_path, tmp_path_factory):
     bucket = Bucket(server, [LIST, WRITE])
     with sftp.on_loopback(tmp_path_factory.mktemp("sshd"), "-P remove") as (root, keys):
         for setting in ((bucket.address, bucket.keys), (f"{root}{tmp_path}/far", keys)):
-            with pytest.raises(ClientError, match=r"may not delete restic's lock files.*nothing was changed"):
+            with pytest.raises(ClientError, match=r"lock files.*nothing was changed"):
                 await site.set(*setting)
     assert offsite.get_setting(bench.store.view()) is None
 
@@ -125,7 +125,7 @@ async def test_sftp_names_the_port_to_scan_and_is_not_called_protected(site, tmp
     with sftp.on_loopback(tmp_path_factory.mktemp("sshd")) as (root, keys):
         with pytest.raises(ClientError, match=r"ssh-keyscan -p \d{4,5} 127.0.0.1"):
             await site.set(f"{root}{tmp_path}/far", keys.replace("[127.0.0.1]", "[127.0.0.2]"))
-        assert "not protected against stolen keys: the key can delete" in await site.set(f"{root}{tmp_path}/far", keys)
+        assert re.search(r"not protected .*SFTP", await site.set(f"{root}{tmp_path}/far", keys))
 
 
 @pytest.mark.parametrize("site", ["bookworm", "trixie"], indirect=True)
@@ -156,7 +156,7 @@ async def test_a_restore_works_after_the_keys_have_destroyed_all_they_can(site, 
     await bench.store.update(offsite.pause_restored_copy)
     for host in site.hosts.values():
         await host.start()
-    assert "a paused copy writes nothing" in await site.set(recovered, bucket.keys)
+    assert "paused copy" in await site.set(recovered, bucket.keys)
     await site.settle()
     assert (await site.job("backups/refresh")).error == ""
     job = (await bench.restore(Node="host2", ReplaceGeneration=1))["Job"]

@@ -65,7 +65,7 @@ async def test_a_refused_pause_ends_the_others(engine, paused):
 
 async def test_a_starting_container_is_never_paused(engine, paused):
     engine.add("second", Health=STARTING)
-    with pytest.raises(BackupError, match="second is still starting"):
+    with pytest.raises(BackupError, match=r"container second .*starting"):
         async with paused():
             pytest.fail("the copy began")
     assert engine.calls == []
@@ -80,7 +80,7 @@ async def test_a_backup_waits_until_the_writer_is_healthy(engine):
 async def test_the_wait_for_a_starting_writer_has_a_limit(engine, monkeypatch):
     monkeypatch.setattr(pause, "START_WITHIN", 0)
     engine.add("db", Health=STARTING)
-    with pytest.raises(BackupError, match="db is still starting"):
+    with pytest.raises(BackupError, match=r"container db .*starting"):
         await pause.until_started(engine.client, ["data"], lambda _: None)
 
 

@@ -43,7 +43,7 @@ def test_the_server_may_name_the_buckets_region():
 @pytest.mark.parametrize(
     ("status", "body", "error"),
     [
-        (200, LIST.format("true"), "more than 1000"),
+        (200, LIST.format("true"), r"\b1000\b"),
         (200, "no XML", "syntax"),
         (200, "<html/>", "bucket listing"),
         (302, "", "302"),

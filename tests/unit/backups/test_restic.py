@@ -106,7 +106,10 @@ async def test_backups_are_stored_listed_expired_and_restored(tmp_path):
     assert earlier.series == "earlier"
     assert (tmp_path / "restored/data/file").read_text() == "job3"
     assert not files_with(tmp_path, b"hunter2"), "the password is on the disk or in a command line"
-    with opened(tmp_path, b"other") as place, pytest.raises(BackupError, match=r"wrong password.*must hold") as error:
+    with (
+        opened(tmp_path, b"other") as place,
+        pytest.raises(BackupError, match=r"wrong password.*swarm\.backup\.password") as error,
+    ):
         await Restic(place).snapshots()
     assert not isinstance(error.value, NoRepository)
 
@@ -141,7 +144,7 @@ async def test_a_restore_is_exact_and_keeps_holes(restic, version, tmp_path):
     if version == "bookworm":
         await succeed("mount", "-t", "tmpfs", "-o", f"size={room.RESERVE + 2 * size}", "small", data)
         try:
-            with pytest.raises(room.NoRoom, match="holes of sparse files"):
+            with pytest.raises(room.NoRoom, match=r"sparse .*0\.15"):
                 await download(restic, saved, data)
         finally:
             await succeed("umount", data)
@@ -234,7 +237,7 @@ async def test_no_ssh_outlives_a_restic_that_got_no_answer(mute, tmp_path):
         listing = asyncio.create_task(Restic(place).tagged(seconds=2))
         await until(lambda: restics(tmp_path), every=0)
         mute.accept()
-        with pytest.raises(BackupError, match="no answer within 2 s"):
+        with pytest.raises(BackupError, match=r"no answer .* 2 s"):
             await listing
     assert mute.client_has_gone()
 
@@ -273,7 +276,7 @@ async def test_keys_for_a_prefix_create_a_repository_or_name_the_way_to_one(serv
     path = f"backups/app/{version}"
     with in_bucket(server, path, s3.KEYS, tmp_path) as whole, in_bucket(server, path, s3.PREFIX_KEYS, tmp_path) as part:
         if version == "bookworm":
-            with pytest.raises(BackupError, match="run restic init"):
+            with pytest.raises(BackupError, match=r"prefix.*restic init"):
                 await Restic(part).init()
             await Restic(whole).init()
         else:
@@ -329,6 +332,6 @@ async def test_restic_is_the_kernels_first_victim_and_its_death_is_explained(mut
         (pid,) = restics(tmp_path)
         score = await asyncio.to_thread(Path(f"/proc/{pid}/oom_score_adj").read_text)
         os.kill(pid, signal.SIGKILL)
-        with pytest.raises(BackupError, match=r"restic snapshots was killed.*memory"):
+        with pytest.raises(BackupError, match=r"restic snapshots .*killed.*memory"):
             await listing
     assert score == "1000\n" and mute.client_has_gone()

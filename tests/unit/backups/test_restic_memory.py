@@ -96,4 +96,4 @@ async def test_a_job_fails_after_three_deaths_of_its_agent_but_not_after_restart
             assert not results
             shutil.copytree(tmp_path / str(death), tmp_path / str(death + 1))  # what a killed agent leaves
     async with run_agent(tmp_path / "3") as results:
-        assert "died 3 times during this job" in results[0].error
+        assert "3 times" in results[0].error and "journalctl -u swarm-agent" in results[0].error

@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -88,7 +89,7 @@ async def test_the_volume_goes_to_the_folder_with_its_newest_backup(bench, backu
     assert not await search(bench, {newer: [later(backup, "b")], older: [later(backup, "a")]})
     entry = await planned(bench)
     assert (entry["Hostname"], entry["Snapshot"]["Job"], entry["Place"]) == (newer, "b", f"/mnt/backups on {newer}")
-    assert f"recover it on {newer}" in (await planned(bench, node=older))["Problem"]
+    assert re.search(rf"recover .*on {newer}", (await planned(bench, node=older))["Problem"])
 
 
 async def test_the_off_site_twin_of_a_backup_can_be_named(bench, backup):
@@ -149,9 +150,7 @@ async def test_a_dump_is_not_passed_over_for_older_files(bench, backup):
 
 async def test_a_failed_place_stops_a_recovery_unless_the_last_backup_was_found(bench, backup):
     older = replace(later(backup, "a"), number=0)
-    assert "on host3 could not be read completely: no disk" in await search(
-        bench, {"host2": [older], "host3": "no disk"}
-    )
+    assert re.search(r"host3 .*: no disk", await search(bench, {"host2": [older], "host3": "no disk"}))
     assert not await search(bench, {"host2": [backup], "host3": "no disk"})
     assert "no disk" in (await planned(bench))["Warnings"][0]
 
@@ -209,7 +208,7 @@ async def test_data_on_a_running_host_is_adopted_instead_of_a_backup(bench):
             await asyncio.sleep(0.01)
 
     said, error = await swarmctl(bench, "recover host1 --empty --yes", until)
-    assert "goes to host3, which has its data" in said and not error
+    assert re.search(r"to host3.* its data", said) and not error
     assert (bench.volume().origin, bench.volume().emptied) == (DataOrigin.ADOPT, 0)
 
 
@@ -220,7 +219,7 @@ async def test_a_move_and_a_removal_name_the_backups_that_stay(bench, backup):
     await bench.change(Volume, "db", node_id="host2", hostname="host2", generation=2)
     assert "MoveWarning" not in await bench.call("GET", f"{V1}/volumes/db")
     said, _ = await swarmctl(bench, "handover host1", lambda _: asyncio.sleep(0.5))
-    assert stay in said and "no other backups" in said and "no backup depends" not in said
+    assert stay in said and "swarm volume backup db" in said and "no backup depends" not in said
 
 
 async def test_one_backup_follows_a_move_that_left_the_last_one_behind(bench, backup):

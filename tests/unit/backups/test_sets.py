@@ -1,6 +1,7 @@
 """Volumes that were saved together come back together. The commands and the leader are real; the hosts are played."""
 
 import asyncio
+import re
 from unittest.mock import Mock
 
 import msgspec
@@ -52,9 +53,9 @@ async def test_a_restore_of_one_volume_of_a_running_service_needs_a_choice(clust
 
 async def test_together_restores_the_newest_complete_set_or_the_named_one(cluster):
     output = await cluster.type("restore db --yes --together")
-    assert "Volume wal goes back with it" in output and "is skipped: wal" in output
+    assert re.search(r"Volume wal .*back", output) and "is skipped: wal" in output
     assert list_restored(cluster) == [2, 2]
-    with pytest.raises(ClientError, match="wal has no backup of 2030-01-01T05"):
+    with pytest.raises(ClientError, match=r"wal .*no backup .*2030-01-01T05"):
         await cluster.type(f"restore db {cluster.made[2].id} --yes --together")
     await cluster.type(f"restore db {cluster.made[0].id} --yes --together")
     assert list_restored(cluster) == [1, 1]
@@ -63,8 +64,8 @@ async def test_together_restores_the_newest_complete_set_or_the_named_one(cluste
 @pytest.mark.parametrize("order", [("db", "wal"), ("wal", "db")])
 async def test_the_volumes_of_a_stopped_service_are_restored_one_by_one_to_the_same_set(cluster, order):
     await cluster.update(replicas=0)
-    assert f"run swarm volume restore {order[1]}" in await cluster.type(f"restore {order[0]} --yes")
-    assert "mix" not in await cluster.type(f"restore {order[1]} --yes")
+    assert f"swarm volume restore {order[1]}" in await cluster.type(f"restore {order[0]} --yes")
+    assert "swarm volume restore" not in await cluster.type(f"restore {order[1]} --yes")
     assert list_restored(cluster) == [2, 2]
 
 
@@ -77,7 +78,7 @@ async def test_a_time_means_the_last_complete_set(cluster, monkeypatch):
 async def test_no_default_contradicts_the_backup_that_a_partner_has_got(cluster):
     await cluster.update(replicas=0)
     await cluster.type(f"restore db {cluster.made[0].id} --yes")
-    with pytest.raises(ClientError, match="Name the backup"):
+    with pytest.raises(ClientError, match=r"Name .*--allow-mix"):
         await cluster.type("restore wal --yes")
 
 
@@ -113,13 +114,15 @@ async def test_copies_of_partners_come_from_one_set_unless_a_backup_is_named(clu
 @pytest.mark.parametrize("term", ["", "latest"])
 async def test_the_newest_backup_is_not_chosen_from_an_outdated_list(cluster, term):
     cluster.failing = {"db"}
-    with pytest.raises(ClientError, match="cannot list the backups"):
+    with pytest.raises(ClientError, match=r"list .* db .*host1: the disk is full"):
         await cluster.type(f"restore db {term} --yes --allow-mix")
 
 
 async def test_each_volume_needs_its_own_consent(cluster):
     assert "volume wal" in await cluster.restore(**TOGETHER | {"PartnerGenerations": {}}, status=409)
-    assert "--to, --together and --allow-mix" in await cluster.restore(**TOGETHER, To="copy", status=400)
+    assert re.search(
+        r"--to\b.*--together.*--allow-mix.* exclude", await cluster.restore(**TOGETHER, To="copy", status=400)
+    )
     assert cluster.state().job is None
 
 
@@ -134,7 +137,7 @@ async def test_together_needs_its_level(cluster):
 async def test_a_recovery_takes_the_newest_complete_set(cluster, flag, numbers):
     await cluster.power("host1", "down")
     output = await cluster.type(f"recover host1 --yes {flag}")
-    assert ("not backed up at the same instant" if flag else "to give each volume its newest backup") in output
+    assert ("not backed up" if flag else "--allow-mix") in output
     assert list_restored(cluster) == numbers
 
 
@@ -177,7 +180,7 @@ async def test_the_replacement_of_a_host_needs_consent_without_a_complete_set(cl
     await cluster.power("host1", "down")
     for name in ("db", "wal"):
         await cluster.change(Volume, name, node_id="lost")
-    with pytest.raises(ClientError, match=r"data of another time; to accept that, add .*allow.mix"):
+    with pytest.raises(ClientError, match=r"another time.*allow.mix"):
         await asyncio.to_thread(replace_host, PlayingClient(cluster))
     assert list_restored(cluster) == [None, None]
     await asyncio.to_thread(replace_host, PlayingClient(cluster), allow_mix=True)

@@ -1,5 +1,7 @@
 """What the leader says about the tasks of a volume that do not run, and what a backup command does meanwhile."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -94,4 +96,4 @@ async def test_a_scheduled_backup_command_waits_for_a_starting_task(bench, start
 
 async def test_the_wait_of_a_backup_command_has_a_limit(bench, starting):
     await bench.wait(15 * MINUTE)
-    assert "needs a running task, but service app does not run: its task is starting" in bench.state().failure.error
+    assert re.search(r"service app .*starting", bench.state().failure.error)

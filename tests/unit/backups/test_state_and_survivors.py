@@ -1,6 +1,7 @@
 """The leader's side of state backups, and what it says of a host's loss. The tests play the hosts."""
 
 import base64
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -34,30 +35,33 @@ async def current(bench):
 
 async def test_older_agents_are_named(bench):
     for refusal in (await bench.service("db", repository="cluster", status=400), await bench.plan_state(400)):
-        assert "upgrade the agent on host1, host2, host3" in refusal
+        assert "upgrade" in refusal and "host1, host2, host3" in refusal
 
 
 @pytest.mark.parametrize(
     ("labels", "error"),
     [
-        ({"password": "password"}, "at least 8 bytes"),
-        ({"password": "absent"}, "does not exist"),
-        ({"command": "true"}, "no effect on state backups"),
-        ({"keys": "key"}, "no effect with a folder or the cluster"),
-        ({"repository": "cluster/state"}, "an absolute folder or cluster"),
+        ({"password": "password"}, r"secret password .* 8 bytes"),
+        ({"password": "absent"}, r"\.password .*not exist"),
+        ({"command": "true"}, r"\.command .*no effect"),
+        ({"keys": "key"}, r"\.keys .*no effect"),
+        ({"repository": "cluster/state"}, r"\.repository: .*absolute"),
         ({"schedule": "often"}, "swarm.backup.schedule"),
     ],
 )
 async def test_a_bad_plan_is_refused(current, labels, error):
-    assert error in await current.plan_state(400, **labels)
+    assert re.search(error, await current.plan_state(400, **labels))
     assert current.state(STATE) is None
 
 
 async def test_only_managers_get_the_password_and_a_failure_is_a_problem(current):
     await current.plan_state(repository="/mnt/shared", schedule="@hourly")
-    assert "in use by the state backups" in await current.call("DELETE", "/secrets/key", status=400)
-    assert "all secrets" in await current.call("POST", f"{V1}/volumes/{STATE}/backups/refresh", {"Node": "host1"}, 400)
-    assert "not found" in await current.restore(STATE, 404, To="stolen", Node="host1")
+    assert re.search(r"'key'.*swarm state --help", await current.call("DELETE", "/secrets/key", status=400))
+    assert re.search(
+        r"manager .*secrets",
+        await current.call("POST", f"{V1}/volumes/{STATE}/backups/refresh", {"Node": "host1"}, 400),
+    )
+    assert STATE in await current.restore(STATE, 404, To="stolen", Node="host1")
     await current.wait(HOUR)
     await current.finish("host2", error="the disk is full")
     rows = VolumeRows()

@@ -14,7 +14,7 @@ def test_a_run_may_miss_a_dead_host_but_must_reach_its_end() -> None:
     report = Report(output, io.StringIO(), Pulse(output))
     result = {"unreachable": True, "msg": "no route"}
     report.take({"event": "runner_on_unreachable", "event_data": {"host": "one", "res": result}})
-    assert "ended with code 4" in report.failure(4, down={"one"})
+    assert "code 4" in report.failure(4, down={"one"})
     report.take({"event": "playbook_on_stats"})
     assert report.failure(4, down={"one"}) == ""
     assert report.failure(4, down=set()) == "cannot reach one: no route"

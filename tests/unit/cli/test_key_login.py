@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import pwd
+import re
 import signal
 import socket
 import subprocess
@@ -38,7 +39,7 @@ def test_another_user_of_that_name_is_left_alone_with_a_warning(monkeypatch: pyt
     warnings: list[str] = []
     user = access_user.AccessUser(SimpleNamespace(warn=warnings.append), "/run/swarm-agent/docker.sock")
     assert not user.actions and not user.needs_restart and "another user" in warnings[0]
-    assert "was not created by the cluster" in ssh_login.check().problems[0]
+    assert re.search(r"swarm-access .*rename", ssh_login.check().problems[0])
 
 
 def test_swarm_host_lists_managers_and_wins_over_docker_host(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -51,11 +52,11 @@ def test_swarm_host_lists_managers_and_wins_over_docker_host(monkeypatch: pytest
 @pytest.mark.parametrize(
     ("variables", "reason"),
     [
-        ({"SWARM_HOST": ""}, "SWARM_HOST is empty"),
-        ({"SWARM_HOST": f"'{A}'"}, "without the quotes"),
-        ({"SWARM_HOST": A, "SWARM_CLUSTER": "lab"}, "both SWARM_CLUSTER and SWARM_HOST"),
-        ({"SWARM_HOST": f"{A},192.0.2.2"}, "is not ssh://"),
-        ({"SWARM_HOST": f"{A},ssh://root@192.0.2.2"}, "all managers or none"),
+        ({"SWARM_HOST": ""}, r"SWARM_HOST .*empty"),
+        ({"SWARM_HOST": f"'{A}'"}, r"SWARM_HOST .*quote"),
+        ({"SWARM_HOST": A, "SWARM_CLUSTER": "lab"}, r"SWARM_CLUSTER .*SWARM_HOST"),
+        ({"SWARM_HOST": f"{A},192.0.2.2"}, r"192\.0\.2\.2.*ssh://\[USER@\]HOST"),
+        ({"SWARM_HOST": f"{A},ssh://root@192.0.2.2"}, r"all managers .*swarm-access"),
     ],
 )
 def test_a_doubtful_list_is_refused(variables: dict[str, str], reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -81,12 +82,12 @@ def test_ssh_gets_a_private_and_complete_copy(
 @pytest.mark.parametrize(
     ("value", "reason"),
     [
-        ("", "is empty"),
-        ("secret" * 100, "neither a private key"),
+        ("", "empty"),
+        ("secret" * 100, "neither"),
         ("/dev/null", "does not hold"),
-        ("ssh-ed25519 AAAAC3Nz ci", "a public key"),
+        ("ssh-ed25519 AAAAC3Nz ci", "public key"),
         (PRIVATE.replace("\n", " "), "line breaks"),
-        (f"'{PRIVATE}'", "without the quotes"),
+        (f"'{PRIVATE}'", "quote"),
     ],
 )
 def test_a_bad_key_is_refused_and_not_shown(

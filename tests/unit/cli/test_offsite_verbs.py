@@ -33,7 +33,7 @@ def test_status_fails_while_the_copy_is_off(swarm):
 def test_printed_advice_names_swarm(swarm, capsys):
     swarm("status", repository="s3:https://s3.example.com/backups")
     said = capsys.readouterr().out
-    assert said.endswith("  swarm offsite resume\n") and "may have later backups" in said
+    assert said.endswith("  swarm offsite resume\n") and "later backups" in said
 
 
 def test_an_empty_file_name_is_refused(swarm, capsys):

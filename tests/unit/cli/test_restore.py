@@ -1,6 +1,7 @@
 """What `swarm restore` checks and chooses before it logs in anywhere."""
 
 import argparse
+import re
 from pathlib import Path
 
 import pytest
@@ -27,21 +28,21 @@ def laptop(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("words", "error"),
     [
-        (f"{SERVER} {SERVER} --keys-file keys", "the first argument is the repository"),
-        (f"s3:http://me:hidden@127.0.0.1/b {SERVER} --keys-file keys", "the first argument is the repository"),
+        (f"{SERVER} {SERVER} --keys-file keys", r"first argument .*s3:https://HOST/BUCKET"),
+        (f"s3:http://me:hidden@127.0.0.1/b {SERVER} --keys-file keys", r"first argument .*s3:https://HOST/BUCKET"),
         (f"cluster {SERVER}", "repository `cluster`"),
         (f"{S3} {SERVER}", "need --keys-file"),
-        (f"/mnt/backups {SERVER} --keys-file keys", "needs no --keys-file"),
-        (f"{S3} {SERVER} --keys-file password", "password does not hold keys for this repository"),
-        (f"{S3} {SERVER} --keys-file absent", "cannot read absent"),
-        (f"{S3} {SERVER} --keys-file keys --password-file empty", "empty must have between 1 and"),
-        (f"{S3} {SERVER} --keys-file keys --managers 3", "needs at least 3 servers"),
+        (f"/mnt/backups {SERVER} --keys-file keys", r"folder .*no --keys-file"),
+        (f"{S3} {SERVER} --keys-file password", r"password .*keys .*NAME=VALUE"),
+        (f"{S3} {SERVER} --keys-file absent", "absent: No such file"),
+        (f"{S3} {SERVER} --keys-file keys --password-file empty", r"empty .* 1 .*bytes"),
+        (f"{S3} {SERVER} --keys-file keys --managers 3", r"--managers 3 .*3 servers"),
     ],
 )
 def test_bad_input_is_refused_before_anything_is_written(words, error, capsys):
     assert main(["restore", "--password-file", "password", *words.split()]) == 1
     said = capsys.readouterr().err
-    assert error in said and "hidden" not in said and not clusters.find_config_folder().exists()
+    assert re.search(error, said) and "hidden" not in said and not clusters.find_config_folder().exists()
 
 
 def remember(name, *addresses):

@@ -104,5 +104,5 @@ def test_a_trailing_newline_in_the_key_file_is_ignored(content, tmp_path):
     (tmp_path / "key").write_text(PASSPHRASE + "\n")
     main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])
     (tmp_path / "key").write_text("another one\n")
-    with pytest.raises(SystemExit, match="wrong passphrase or key"):
+    with pytest.raises(SystemExit, match="wrong passphrase"):
         main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])

@@ -3,6 +3,7 @@
 import http.server
 import inspect
 import json
+import re
 import socketserver
 import threading
 
@@ -101,7 +102,7 @@ def test_status_shows_nodes_and_services(agent, capsys):
 
 
 def test_without_an_agent_it_says_where_to_look():
-    with pytest.raises(SystemExit, match=r"no agent at /nowhere/a\.sock; see: systemctl status swarm-agent"):
+    with pytest.raises(SystemExit, match=r"/nowhere/a\.sock.*systemctl status swarm-agent"):
         main(["--socket", "/nowhere/a.sock", "status"])
 
 
@@ -125,7 +126,7 @@ def test_an_empty_value_does_not_choose_the_default_target_of_a_change(agent, ca
     with pytest.raises(SystemExit) as refusal:
         main(["--socket", str(agent), *words])
     assert refusal.value.code == 2
-    assert "the value is empty" in capsys.readouterr().err
+    assert re.search(r"value .*empty", capsys.readouterr().err)
 
 
 def test_an_empty_filter_of_a_list_is_accepted():
@@ -151,7 +152,7 @@ def test_an_unknown_verb_is_a_usage_error(capsys):
     with pytest.raises(SystemExit) as refusal:
         main(["dance"])
     assert refusal.value.code == 2
-    assert "has no command 'dance'" in capsys.readouterr().err
+    assert "no command 'dance'" in capsys.readouterr().err
 
 
 def test_explain_shows_facts_nodes_and_task_history(agent, capsys):
@@ -220,7 +221,7 @@ def test_help_keeps_the_layout_of_examples(verb, capsys):
               "ui token rm a", "update pause a", "mesh", "members", "top"]
 )  # fmt: skip
 def test_a_command_gets_its_arguments_and_asks_the_agent(words: str) -> None:
-    with pytest.raises(SystemExit, match="no agent at /nowhere"):
+    with pytest.raises(SystemExit, match=r"no agent .*/nowhere"):
         main(["--socket", "/nowhere", *words.split()])
 
 
@@ -261,7 +262,7 @@ def test_status_begins_with_the_problems_and_can_fail_for_them(agent, capsys, mo
 def test_unknown_problems_fail_the_check(agent, monkeypatch):
     monkeypatch.delitem(ANSWERS, "/swarm-agent/v1/ui/summary")
     main(["--socket", str(agent), "status"])
-    with pytest.raises(SystemExit, match="the cluster's problems are unknown"):
+    with pytest.raises(SystemExit, match=r"problems .*unknown"):
         main(["--socket", str(agent), "status", "--check", "error"])
 
 

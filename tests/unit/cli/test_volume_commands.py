@@ -79,10 +79,10 @@ def test_a_cancelled_move_waits_for_the_tasks():
 
 
 def test_a_task_that_fails_or_is_late_is_an_error_that_says_what_was_done(monkeypatch):
-    with pytest.raises(ClientError, match="volume db is on host1, but exit 1"):
+    with pytest.raises(ClientError, match=r"db .*host1.* exit 1"):
         run("adopt db host1", READY, READY, waits("starting"), waits("failed", "exit 1"))
     monkeypatch.setattr(volume_changes, "START_WITHIN", -1)
-    with pytest.raises(ClientError, match=r"volume db is on host1, but after 0 seconds pg is slow"):
+    with pytest.raises(ClientError, match=r"db .*host1.* 0 seconds pg is slow"):
         run("adopt db host1", READY, READY, waits("starting"))
 
 

@@ -19,7 +19,7 @@ def declare(value, labels):
 
 @pytest.mark.parametrize("value", ["", "login", "/a b", "/a\r\nCookie: x", "/ü", "https://shop.test/", "/" + "a" * 255])
 def test_a_malformed_value_is_refused(value):
-    with pytest.raises(InvalidArgument, match="is not on, off, or a path"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.update\.check: .*/login"):
         declare(value, ROUTED)
 
 

@@ -27,11 +27,11 @@ def test_a_port_keeps_its_address_when_the_cluster_chooses_its_number():
 @pytest.mark.parametrize(
     ("label", "numbers", "words"),
     [
-        ("127.0.0.1:82:80", [83], "does not publish 82:80/tcp"),
-        ("localhost:82:80", [82], "not an IPv4 address"),
+        ("127.0.0.1:82:80", [83], r"82:80/tcp .*ingress"),
+        ("localhost:82:80", [82], r"localhost.*IPv4"),
         ("127.0.0.1:81:80", [81], "'81' is already in use"),
         ("192.0.2.1:81:80, 192.0.2.1:90:80", [81, 90], "'90' is already in use"),
-        ("192.0.2.1:81:80", [81, 22], "reserved for SSH"),
+        ("192.0.2.1:81:80", [81, 22], r"'22/tcp'.* SSH"),
     ],
 )
 async def test_each_port_is_checked_with_its_own_addresses(label, numbers, words):
@@ -53,5 +53,5 @@ async def test_each_port_is_checked_with_its_own_addresses(label, numbers, words
     ],
 )
 async def test_what_an_older_agent_would_ignore_is_refused_until_all_are_upgraded(given):
-    with pytest.raises(FailedPrecondition, match="needs feature level 4"):
+    with pytest.raises(FailedPrecondition, match="level 4"):
         await create(memory_store(), given)

@@ -38,12 +38,12 @@ def test_names_are_relative_to_the_stack_and_compose_words_work():
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("db:helthy", "'helthy' is not one of running, healthy, completed"),
-        ("db:", "'' is not one of"),
-        ("db cache", "'db cache' is not a service name"),
-        (",".join(f"s{number}" for number in range(101)), "101, but the limit is 100"),
+        ("db:helthy", r"'helthy'.* running, healthy, completed"),
+        ("db:", r"''.* running, healthy, completed"),
+        ("db cache", r"'db cache'.* name"),
+        (",".join(f"s{number}" for number in range(101)), r"\b101\b.* 100\b"),
         ("WEB", "cycle: web -> web"),
-        ("db:completed", "db never completes, because it is not a job"),
+        ("db:completed", r"\bdb .*replicated-job"),
     ],
 )
 async def test_a_label_that_cannot_work_is_refused(store, text, words):
@@ -67,5 +67,5 @@ async def test_a_cycle_is_refused_by_create_update_and_rollback(store):
 async def test_the_label_needs_all_agents_upgraded():
     store = memory_store()
     await store.update(lambda tx: tx.create(Node(id="n", description=NodeDescription(hostname="old1"))))
-    with pytest.raises(FailedPrecondition, match=r"depends_on needs feature level 3.*upgrade the agent on old1"):
+    with pytest.raises(FailedPrecondition, match=r"depends_on .*level 3.* old1"):
         await create(store, needing("web", "db"))

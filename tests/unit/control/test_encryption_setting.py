@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -56,14 +57,14 @@ async def set_labels(store, labels):
 
 async def test_it_is_refused_while_a_host_cannot_encrypt():
     store = await store_with(node("a"), node("b", able=False), node("c", able=False, state="down"))
-    with pytest.raises(FailedPrecondition, match=r"because b, c \(down; or remove the node\) cannot encrypt: install"):
+    with pytest.raises(FailedPrecondition, match=r"\bb, c \(down.* encrypt.*install"):
         await set_labels(store, {LABEL: "on"})
 
 
 async def test_it_is_refused_below_its_level_and_with_another_value():
-    with pytest.raises(FailedPrecondition, match="needs feature level 5"):
+    with pytest.raises(FailedPrecondition, match="level 5"):
         await set_labels(await store_with(node("a"), level=V0_6), {LABEL: "on"})
-    with pytest.raises(InvalidArgument, match="'true' is neither on nor off"):
+    with pytest.raises(InvalidArgument, match=f"{LABEL}: 'true'"):
         await set_labels(await store_with(node("a")), {LABEL: "true"})
 
 
@@ -150,12 +151,12 @@ async def test_the_report_names_silent_hosts_and_trusts_no_host_that_is_down():
     report = encryption.report(view)
     assert [entry.stage for entry in report.nodes] == ["on", "on", "unknown"]
     [text], [problem] = report.problems, problems(view)
-    assert text.startswith("a gets no answer from WireGuard on b: open 4790/udp")
+    assert re.search(r"^a .*WireGuard .*\bb: .*4790/udp", text)
     assert (problem.name, problem.severity) == ("a", "bad")
 
 
 async def test_the_report_warns_of_clear_text_on_a_public_address():
     hosts = node("a"), node("b", address=PUBLIC)
-    assert f"in clear text to b ({PUBLIC})" in encryption.report((await store_with(*hosts)).view()).warning
+    assert re.search(rf"clear text .* b \({PUBLIC}\)", encryption.report((await store_with(*hosts)).view()).warning)
     assert not encryption.report((await store_with(hosts[1])).view()).warning
     assert not encryption.report((await store_with(*hosts, setting="on")).view()).warning

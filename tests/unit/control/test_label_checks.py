@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from typing import Any
 
 import pytest
@@ -57,16 +58,16 @@ def update(tx: Tx, given: ServiceSpec, **options: str) -> Service:
 @pytest.mark.parametrize(
     ("given", "part", "words"),
     [
-        (spec(Labels=NEAR_MISS), "Labels", "did you mean swarm.http.allow"),
-        (spec(Labels={"Swarm.Job.Cron": "@daily"}), "Labels", "did you mean swarm.job.cron"),
-        (spec(Labels={"swarm.task.size": "1g"}), "Labels", "use one of swarm.task.devices"),
-        (spec(Labels={"swarm.images": "off"}), "Labels", "setting of the cluster"),
+        (spec(Labels=NEAR_MISS), "Labels", r"swarm\.https\.allow .*swarm\.http\.allow\?"),
+        (spec(Labels={"Swarm.Job.Cron": "@daily"}), "Labels", r"Swarm\.Job\.Cron .*swarm\.job\.cron\?"),
+        (spec(Labels={"swarm.task.size": "1g"}), "Labels", r"swarm\.task\.size .*swarm\.task\.devices,"),
+        (spec(Labels={"swarm.images": "off"}), "Labels", r"swarm\.images .*swarm_cluster"),
         (
             spec(container={"Labels": ON_CONTAINERS}),
             "Labels",
-            "no effect on containers; make it a label of the service",
+            r"swarm\.publish\.addresses .*containers.*deploy\.labels",
         ),
-        (spec(container=mounting({"swarm.volumes": "managed"})), "Mounts", "no effect on a volume"),
+        (spec(container=mounting({"swarm.volumes": "managed"})), "Mounts", r"swarm\.volumes .*a volume"),
     ],
 )
 def test_a_wrong_label_is_refused_in_a_new_service_and_in_an_update(
@@ -85,13 +86,13 @@ def test_containers_may_have_a_copy_of_a_label_and_their_own_choice_of_socket(tx
     service = services.create_service(tx, spec(Labels=ON_CONTAINERS, container=container), RNG)
     assert labels.service_warnings(service.spec) == []
     changed = update(tx, spec(Labels={**ON_CONTAINERS, "swarm.task.shm_size": "2g"}, container=container))
-    assert "swarm.task.shm_size has no effect on containers" in labels.service_warnings(changed.spec)[0]
+    assert re.search(r"swarm\.task\.shm_size .*containers", labels.service_warnings(changed.spec)[0])
 
 
 def test_another_tools_label_gets_a_warning(tx: Tx) -> None:
     service = services.create_service(tx, spec(Labels={"swarm.cronjob.enable": "true", "team": "a"}), RNG)
     (warning,) = labels.service_warnings(service.spec)
-    assert "swarm.cronjob.enable is not known" in warning
+    assert "swarm.cronjob.enable" in warning and "not known" in warning
 
 
 def test_an_older_service_can_be_scaled_run_corrected_and_rolled_back(tx: Tx) -> None:
@@ -106,7 +107,7 @@ def test_an_older_service_can_be_scaled_run_corrected_and_rolled_back(tx: Tx) ->
 
 def test_a_new_value_of_a_stored_near_miss_is_refused(tx: Tx) -> None:
     stored_unchecked(tx, spec(Labels=NEAR_MISS))
-    with pytest.raises(InvalidArgument, match="did you mean"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.https\.allow .*swarm\.http\.allow\?"):
         update(tx, spec(Labels={"swarm.https.allow": "10.0.0.0/8"}))
 
 
@@ -115,19 +116,19 @@ def test_the_rollback_of_a_stack_brings_back_what_its_history_has(tx: Tx) -> Non
     tx.create(KeptService(id="kept", spec=wrong_in_all_places(), networks={"id": network}))
     assert networks.create_network(tx, network, RNG).spec.labels == NEAR_MISS
     assert services.create_service(tx, wrong_in_all_places(), RNG).spec.labels == NEAR_MISS
-    with pytest.raises(InvalidArgument, match="did you mean"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.https\.allow .*swarm\.http\.allow\?"):
         services.create_service(tx, replace(wrong_in_all_places(), name="other"), RNG)
-    with pytest.raises(InvalidArgument, match="did you mean"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.https\.allow .*swarm\.http\.allow,"):
         networks.create_network(tx, replace(network, name="other"), RNG)
 
 
 @pytest.mark.parametrize("name", ["swarm.volumes.files", "swarm.volumes.files.order"])
 def test_a_mount_with_the_projects_files_needs_level_5(tx: Tx, name: str) -> None:
     given = spec(container=mounting({name: "1"}))
-    with pytest.raises(FailedPrecondition, match=f"{name} needs feature level 5"):
+    with pytest.raises(FailedPrecondition, match=rf"{name} .*level 5"):
         services.create_service(tx, given, RNG)
     services.create_service(tx, spec(Labels={"swarm.volumes.merged": "/data", "swarm.volumes.send": "vendor"}), RNG)
-    with pytest.raises(FailedPrecondition, match=f"{name} needs feature level 5"):
+    with pytest.raises(FailedPrecondition, match=rf"{name} .*level 5"):
         update(tx, given)
     levels.raise_to(tx, CURRENT)
     assert labels.service_warnings(update(tx, given).spec) == []
@@ -136,10 +137,10 @@ def test_a_mount_with_the_projects_files_needs_level_5(tx: Tx, name: str) -> Non
 @pytest.mark.parametrize(("kind", "kind_of_spec"), [(Secret, SecretSpec), (Config, ConfigSpec)])
 def test_secrets_and_configs(tx: Tx, kind: Any, kind_of_spec: Any) -> None:
     wrong = kind_of_spec(name="users", data="YQ==", labels={"swarm.http.basic_auth": "users"})
-    with pytest.raises(InvalidArgument, match="no effect on a secret or config"):
+    with pytest.raises(InvalidArgument, match=r"no effect .*secret"):
         secrets.create(tx, kind, wrong, RNG)
     created = secrets.create(tx, kind, replace(wrong, labels={}), RNG)
-    with pytest.raises(InvalidArgument, match="no effect on a secret or config"):
+    with pytest.raises(InvalidArgument, match=r"no effect .*secret"):
         secrets.relabel(tx, kind, "users", created.version.index, wrong)
 
 
@@ -150,17 +151,17 @@ def test_nodes(tx: Tx) -> None:
     def change(given: NodeSpec) -> Node:
         return nodes.update_node(tx, "node", node.version.index, given, can_remove=lambda _id: True)
 
-    with pytest.raises(InvalidArgument, match="no effect on a node"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.publish\.addresses .*a node"):
         change(replace(old, labels={"swarm.publish.addresses": "10.0.0.5"}))
     assert change(replace(old, availability="drain")).spec.labels == old.labels
 
 
 def test_the_cluster(tx: Tx) -> None:
     wrong = SwarmSpec(labels={"swarm.image": "off"})
-    with pytest.raises(InvalidArgument, match=r"did you mean swarm\.images"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.images\?"):
         bootstrap.with_defaults(InitRequest(spec=wrong))
     present = cluster.get_cluster(tx)
-    with pytest.raises(InvalidArgument, match=r"did you mean swarm\.images"):
+    with pytest.raises(InvalidArgument, match=r"swarm\.images\?"):
         cluster.update_cluster(tx, present.version.index, wrong, RNG)
     present = tx.update(replace(present, spec=wrong))
     assert bootstrap.with_defaults(InitRequest(spec=wrong, force_new_cluster=True)).spec.labels == wrong.labels

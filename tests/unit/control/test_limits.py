@@ -74,7 +74,7 @@ async def test_a_service_may_reach_a_limit_but_not_pass_it(store, limit, where, 
         create(store, spec("b", **parts(limit.most + 1))),
         update(store, service, spec(**parts(limit.most + 1))),
     ):
-        with pytest.raises(InvalidArgument, match=f"{where} is over a limit: .* the limit is {limit.show(limit.most)}"):
+        with pytest.raises(InvalidArgument, match=rf"{where} .*limit.* {limit.show(limit.most)}"):
             await refused
     assert store.view().all(Service) == [service]
 
@@ -82,7 +82,7 @@ async def test_a_service_may_reach_a_limit_but_not_pass_it(store, limit, where, 
 async def test_the_largest_service_fits_into_the_log_with_its_previous_spec_and_its_ports(store):
     many = ports(*range(10_000, 10_000 + limits.PORTS.most))
     large = spec(container={"Env": ["x" * 1000] * 310}, **many)
-    with pytest.raises(InvalidArgument, match=r"the spec is over a limit: .* the limit is 524,288 bytes"):
+    with pytest.raises(InvalidArgument, match=r"spec .*limit.* 524,288 bytes"):
         await create(store, spec(container={"Env": ["x" * 1000] * 330}, **many))
     service = await update(store, await create(store, large), large)
     endpoint = Endpoint(spec=service.spec.endpoint_spec, ports=service.spec.endpoint_spec.ports)
@@ -94,9 +94,9 @@ async def test_tasks_are_counted_over_all_services_and_modes(store):
     web = await create(store, spec(**replicas(99_990)))
     await create(store, spec("each", Mode={"Global": {}}))
     await create(store, spec("job", Mode={"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 7}}))
-    with pytest.raises(InvalidArgument, match="would have 100,001 tasks, but the limit is 100,000; to raise it"):
+    with pytest.raises(InvalidArgument, match=r"100,001 tasks.* 100,000.*swarm limits tasks"):
         await create(store, spec("more"))
-    with pytest.raises(InvalidArgument, match="would have 5,000,010 tasks"):
+    with pytest.raises(InvalidArgument, match="5,000,010 tasks"):
         await update(store, web, spec(**replicas(5_000_000)))
     await limited(store, tasks=6_000_000)
     await update(store, web, spec(**replicas(5_000_000)))
@@ -129,7 +129,7 @@ async def test_objects_of_each_kind_are_counted(store, name, make):
     most = 2 if name == "networks" else 1  # ingress
     await limited(store, **{name: most})
     await store.update(lambda tx: make(tx, "first"))
-    with pytest.raises(InvalidArgument, match=f"would have {most + 1} {name}, but the limit is {most};"):
+    with pytest.raises(InvalidArgument, match=rf"\b{most + 1} {name}.* {most};.*swarm limits {name}"):
         await store.update(lambda tx: make(tx, "second"))
 
 
@@ -149,20 +149,20 @@ MANY = labels(limits.LABELS.most + 1)
 )
 async def test_labels_of_other_objects_are_limited(store, change):
     await store.update(lambda tx: [tx.create(Node(id="n")), tx.create(Secret(id="s", spec=SecretSpec(name="s")))])
-    with pytest.raises(InvalidArgument, match="labels of one object: 5,001, but the limit is 5,000"):
+    with pytest.raises(InvalidArgument, match=r"labels .*5,001.* 5,000"):
         await store.update(change)
 
 
 @pytest.mark.parametrize(
     ("wanted", "words"),
     [
-        (SwarmSpec(orchestration=OrchestrationConfig(task_history_retention_limit=10**6)), "the limit is 100,000"),
-        (SwarmSpec(dispatcher=DispatcherConfig(heartbeat_period=10**15)), "1,000,000 s, but the limit is 86,400 s"),
-        (SwarmSpec(raft=RaftConfig(snapshot_interval=10**9)), "the limit is 10,000,000"),
-        (SwarmSpec(raft=RaftConfig(election_tick=10**9)), "the limit is 10,000"),
-        (SwarmSpec(labels={"swarm.limits.task": "5"}), "is not known; use one of"),
-        (SwarmSpec(labels={"swarm.limits.tasks": "0"}), "is not a whole number above 0"),
-        (SwarmSpec(labels={"swarm.limits.tasks": "1e6"}), "is not a whole number above 0"),
+        (SwarmSpec(orchestration=OrchestrationConfig(task_history_retention_limit=10**6)), r"1,000,000.* 100,000"),
+        (SwarmSpec(dispatcher=DispatcherConfig(heartbeat_period=10**15)), r"1,000,000 s.* 86,400 s"),
+        (SwarmSpec(raft=RaftConfig(snapshot_interval=10**9)), r"1,000,000,000.* 10,000,000"),
+        (SwarmSpec(raft=RaftConfig(election_tick=10**9)), r"1,000,000,000.* 10,000"),
+        (SwarmSpec(labels={"swarm.limits.task": "5"}), r"swarm\.limits\.task .*swarm\.limits\.tasks"),
+        (SwarmSpec(labels={"swarm.limits.tasks": "0"}), r"swarm\.limits\.tasks: '0'"),
+        (SwarmSpec(labels={"swarm.limits.tasks": "1e6"}), r"swarm\.limits\.tasks: '1e6'"),
     ],
 )
 async def test_settings_are_checked_by_init_and_update(store, wanted, words):
@@ -182,5 +182,5 @@ async def test_a_stored_setting_above_its_limit_does_not_block_other_changes(sto
 
 @pytest.mark.parametrize("name", ["swarm.task.shm_size", "swarm.task.gpus", "swarm.update.place_within"])
 async def test_numbers_in_labels_are_limited(store, name):
-    with pytest.raises(InvalidArgument, match="the limit is 9,223,372,036,854,775,807"):
+    with pytest.raises(InvalidArgument, match=r"limit .*9,223,372,036,854,775,807"):
         await create(store, spec(Labels={name: "9" * 400 + ("s" if "within" in name else "")}))

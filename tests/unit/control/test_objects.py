@@ -250,13 +250,13 @@ def vxlan(text: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("text", ["", "0", "4096", "16777216", "300,301", "-5", "x", "0300", "\u0663", "9" * 5000])
 async def test_an_invalid_vxlan_id_is_refused(store: Store, text: str) -> None:
-    with pytest.raises(InvalidArgument, match="invalid VXLAN id"):
+    with pytest.raises(InvalidArgument, match=f'VXLAN id "{text}"'):
         await make(store, network(**vxlan(text)))
 
 
 async def test_a_vxlan_id_belongs_to_one_network(store: Store) -> None:
     await make(store, network(Name="first", **vxlan("300")))
-    with pytest.raises(InvalidArgument, match="VXLAN id 300 belongs to network first; choose another"):
+    with pytest.raises(InvalidArgument, match=r"VXLAN id 300 .*network first"):
         await make(store, network(Name="second", **vxlan("300")))
     await make(store, network(Name="second", **vxlan("301")))
 
@@ -267,7 +267,7 @@ async def test_ipv6_subnets_of_two_networks_do_not_overlap(store: Store) -> None
 
     first = await make(store, dual("first", "fd00:9::/48"))
     await store.update(lambda tx: tx.update(msgspec.structs.replace(first, ipam_options=first.spec.ipam_options)))
-    with pytest.raises(InvalidArgument, match="subnet fd00:9:0:1::/64 overlaps fd00:9::/48 of network first"):
+    with pytest.raises(InvalidArgument, match=r"fd00:9:0:1::/64 .*fd00:9::/48 .*first"):
         await make(store, dual("second", "fd00:9:0:1::/64"))
     await make(store, dual("third", "fd00:a::/48"))
 

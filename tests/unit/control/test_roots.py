@@ -182,7 +182,7 @@ async def test_a_company_root_signs_node_certificates_and_can_be_replaced_later(
     ],
 )
 def test_roots_with_weak_or_unusual_keys_are_refused(old, key):
-    with pytest.raises(InvalidArgument, match="must have an RSA key of at least 2048 bits or an ECDSA key"):
+    with pytest.raises(InvalidArgument, match=r"RSA .*2048 .*ECDSA"):
         roots.with_root_of(cluster_of(old), brought(company_root(key())), NOW)
 
 
@@ -196,7 +196,7 @@ def expiring(days: int) -> Authority:
         (lambda old, new: CAConfig(signing_ca_key=new.key), "the signing CA cert must also be provided"),
         (lambda old, new: CAConfig(signing_ca_cert=new.cert), "at least one valid, reachable external CA"),
         (lambda old, new: CAConfig(signing_ca_cert="x", signing_ca_key=new.key), "could not parse"),
-        (lambda old, new: CAConfig(signing_ca_cert=new.cert, signing_ca_key="x"), "key cannot be read"),
+        (lambda old, new: CAConfig(signing_ca_cert=new.cert, signing_ca_key="x"), r"CA key .*PEM"),
         (lambda old, new: CAConfig(signing_ca_cert=new.cert, signing_ca_key=old.key), "does not match"),
         (lambda old, new: CAConfig(signing_ca_cert=new.cert + old.cert, signing_ca_key=new.key), "multiple"),
         (lambda old, new: CAConfig(signing_ca_cert=_member(new, "").cert, signing_ca_key=new.key), "belong to a cert"),
@@ -220,7 +220,7 @@ def test_rotating_away_from_an_external_root_needs_its_key_first(old, new):
     )
     with pytest.raises(InvalidArgument, match="from one external CA to a different external CA is not supported"):
         roots.with_root_of(keyless, elsewhere, NOW)
-    with pytest.raises(InvalidArgument, match="provide the current certificate with its key first"):
+    with pytest.raises(InvalidArgument, match="cross-sign"):
         roots.with_root_of(keyless, brought(new), NOW)
     with_key = roots.with_root_of(keyless, brought(old), NOW)
     assert roots.with_root_of(with_key, brought(new), NOW).root_rotation_in_progress
@@ -291,11 +291,11 @@ def test_certificates_from_an_external_authority_are_checked(old, new):
     good = new.issue(csr, IDENTITY, NOW, YEAR)
     assert signing.check_external(good, new.cert, csr, IDENTITY) == good
     for bad, text in [
-        (new.issue(csr, replace_role(IDENTITY, "manager"), NOW, YEAR), "names that were not requested"),
-        (old.issue(csr, IDENTITY, NOW, YEAR), "not signed by the cluster's root"),
-        (_member(new, "").cert, "key that was not requested"),
+        (new.issue(csr, replace_role(IDENTITY, "manager"), NOW, YEAR), "signed names"),
+        (old.issue(csr, IDENTITY, NOW, YEAR), "cluster's root"),
+        (_member(new, "").cert, r"key .*not requested"),
         ("nonsense", "cannot be used"),
-        (nameless(new, csr), "left out the requested host name swarm-"),
+        (nameless(new, csr), "host name swarm-"),
     ]:
         with pytest.raises(signing.SigningFailed, match=text):
             signing.check_external(bad, new.cert, csr, IDENTITY)

@@ -76,9 +76,9 @@ async def test_removing_the_schedule_runs_the_job_at_once() -> None:
 @pytest.mark.parametrize(
     ("labels", "mode", "words"),
     [
-        ({"swarm.job.cron": "61 * * * *"}, {"ReplicatedJob": {}}, "label swarm.job.cron: '61' in the minute"),
-        (DAILY, {"Replicated": {}}, "label swarm.job.cron: only jobs have a schedule"),
-        ({"swarm.task.gpus": "some"}, {"Replicated": {}}, "label swarm.task.gpus: 'some' is not a GPU request"),
+        ({"swarm.job.cron": "61 * * * *"}, {"ReplicatedJob": {}}, r"swarm\.job\.cron: '61'.* minute"),
+        (DAILY, {"Replicated": {}}, r"swarm\.job\.cron: .*replicated-job"),
+        ({"swarm.task.gpus": "some"}, {"Replicated": {}}, r"swarm\.task\.gpus: 'some'"),
     ],
 )
 async def test_invalid_labels_are_refused_and_nothing_is_stored(

@@ -138,16 +138,16 @@ async def test_services_bound_to_different_addresses_share_a_port(store: Store) 
 @pytest.mark.parametrize(
     ("published", "protocol", "reason"),
     [
-        (2377, "tcp", "is reserved for the cluster; publish another one"),
-        (7946, "udp", "is reserved for the cluster; publish another one"),
-        (4789, "udp", "is reserved for the cluster; publish another one"),
-        (22, "tcp", "is reserved for SSH; publish another one, or bind it to other addresses"),
+        (2377, "tcp", r"reserved .*cluster"),
+        (7946, "udp", r"reserved .*cluster"),
+        (4789, "udp", r"reserved .*cluster"),
+        (22, "tcp", r"reserved .*SSH.*swarm\.publish\.addresses"),
     ],
 )
 async def test_ports_that_hosts_need_cannot_be_published(
     store: Store, published: int, protocol: str, reason: str
 ) -> None:
-    with pytest.raises(InvalidArgument, match=f"port '{published}/{protocol}' {reason}"):
+    with pytest.raises(InvalidArgument, match=f"'{published}/{protocol}' .*{reason}"):
         await create(store, spec("one", **ports(published, protocol=protocol)))
     other = "udp" if protocol == "tcp" and published == 2377 else "sctp"
     await create(store, spec("two", **ports(published, protocol=other)))
@@ -290,9 +290,9 @@ async def test_host_and_none_exclude_other_networks_and_ingress_ports(store: Sto
     def on(*targets: str) -> dict[str, Any]:
         return {"TaskTemplate": {"Networks": [{"Target": name} for name in targets]}}
 
-    with pytest.raises(InvalidArgument, match=f"network {target} cannot be combined with other networks"):
+    with pytest.raises(InvalidArgument, match=rf"network {target} .*combined"):
         await create(store, spec(**on(target, "bridge")))
-    with pytest.raises(InvalidArgument, match=f"ports cannot be published in ingress mode on network {target}"):
+    with pytest.raises(InvalidArgument, match=rf"ingress mode .*network {target}"):
         await create(store, spec(**on(target), **ports(8080)))
     await create(store, spec(**on(target), **ports(8080, mode="host")))
 

@@ -133,7 +133,7 @@ async def test_rows_larger_than_a_packet_are_replicated(make: Callable[..., obje
     version = a.publish("t", "big", value)
     assert await a.wait_applied(version, 5) == set()
     assert b.rows("t")[0].value == value
-    with pytest.raises(RowTooLarge, match="limit is 65536"):
+    with pytest.raises(RowTooLarge, match=r"bigger.* 70000 .* 65536"):
         a.publish("t", "bigger", bytes(70_000))
 
 
@@ -240,7 +240,7 @@ async def test_an_unauthenticated_connection_is_closed_soon(
 
 async def test_the_bind_error_names_the_address_in_use(make: Callable[..., object]) -> None:
     a = await make("a")
-    with pytest.raises(OSError, match=rf"cannot bind 127.0.0.1:{a.address[1]}"):
+    with pytest.raises(OSError, match=f"bind 127.0.0.1:{a.address[1]}"):
         await GossipNode("b", a.address, a.address, "lab", [KEY]).start()
 
 

@@ -94,7 +94,7 @@ def test_a_packet_with_any_changed_byte_is_refused(place: int, flip: int) -> Non
 
 
 def test_a_wrong_key_size_or_an_empty_ring_gives_a_clear_error() -> None:
-    with pytest.raises(ValueError, match="16 bytes, it must have 32"):
+    with pytest.raises(ValueError, match=r"16 bytes.* 32\b"):
         Keyring(b"lab", [bytes(16)])
     with pytest.raises(ValueError, match="empty"):
         Keyring(b"lab", [])

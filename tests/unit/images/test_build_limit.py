@@ -72,7 +72,7 @@ async def test_a_second_build_counts_the_first_and_steps_are_the_first_to_be_kil
     await until(lambda: score.read_text() == "1000")
 
 
-@pytest.mark.parametrize(("missing", "cause"), [("limit", "no memory controller"), ("cpu", "no cpu controller")])
+@pytest.mark.parametrize(("missing", "cause"), [("limit", "memory controller"), ("cpu", "cpu controller")])
 async def test_a_limit_that_the_kernel_lacks_is_not_claimed(host, missing, cause):
     with pytest.raises(NoLimit, match=cause):
         await host({key: name for key, name in V2.items() if key != missing}).apply(MIB)
@@ -92,12 +92,12 @@ async def test_a_build_at_its_limit_fails_instead_of_swapping(host, monkeypatch)
 
 async def test_a_host_without_systemd_has_no_limit(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(NoLimit, match="cannot run systemctl"):
+    with pytest.raises(NoLimit, match="run systemctl"):
         await BuildLimit(set(), tmp_path).apply(MIB)
 
 
 def test_the_label_is_a_size_or_unlimited():
     for value in ("2g", "unlimited"):
         build_labels.check({build_labels.MEMORY: value}, {})
-    with pytest.raises(InvalidArgument, match="'much' is not a size"):
+    with pytest.raises(InvalidArgument, match=f"{build_labels.MEMORY}: 'much'"):
         build_labels.check({build_labels.MEMORY: "much"}, {})

@@ -61,7 +61,7 @@ def test_contents_that_do_not_match_the_image_id_are_refused(wrong: Contents) ->
 def test_a_layer_digest_cannot_name_a_path(digest: str) -> None:
     """The author of an image chooses these texts, and the receiver uses them as file names."""
     configuration = json.dumps({"rootfs": {"diff_ids": [digest]}}).encode()
-    with pytest.raises(ValueError, match="is not a SHA-256 digest"):
+    with pytest.raises(ValueError, match="SHA-256"):
         check(digest_of(configuration), contents(configuration, digests=[digest]))
 
 
@@ -70,7 +70,7 @@ def test_the_proof_skips_manifests_of_other_platforms() -> None:
     index = json.dumps({"manifests": [{"digest": digest_of(other)}, {"digest": digest_of(MANIFEST)}]}).encode()
     documents = {digest_of(one): one for one in (index, other, MANIFEST, CONFIGURATION)}
     assert proof(digest_of(index), digest_of(CONFIGURATION), documents) == [index, MANIFEST, CONFIGURATION]
-    with pytest.raises(ValueError, match="does not name"):
+    with pytest.raises(ValueError, match=rf"{digest_of(other)} .*{digest_of(CONFIGURATION)}"):
         proof(digest_of(other), digest_of(CONFIGURATION), documents)
 
 

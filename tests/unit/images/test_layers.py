@@ -14,10 +14,10 @@ from swarm_agent.images.layers import LayerFile, StoredLayer, find_layers
 
 def test_no_digest_leads_out_of_its_folder(tmp_path: Path) -> None:
     (tmp_path / "cache").mkdir()
-    with pytest.raises(ValueError, match="is not a SHA-256 digest"):
+    with pytest.raises(ValueError, match=r"planted.*SHA-256"):
         LayerFile(tmp_path / "cache", Layer("sha256:../planted", 4))
     assert not (tmp_path / "planted").exists()
-    with pytest.raises(ValueError, match="is not a SHA-256 digest"):
+    with pytest.raises(ValueError, match="SHA-256"):
         find_layers(tmp_path, str(tmp_path / "secret"))
 
 
@@ -27,7 +27,7 @@ def test_a_truncated_record_is_reported_as_damaged(tmp_path: Path) -> None:
     record.write_bytes(whole)
     assert b"".join(StoredLayer(record, tmp_path, "sha256:0").read()) == b"hello"
     record.write_bytes(whole[:-10])
-    with pytest.raises(ValueError, match="is damaged"):
+    with pytest.raises(ValueError, match=rf"{record} .*damaged"):
         StoredLayer(record, tmp_path, "sha256:0")
 
 
@@ -39,5 +39,5 @@ def test_a_link_does_not_lead_out_of_a_layer(tmp_path: Path) -> None:
     (files / "link").symlink_to(tmp_path)
     record = tmp_path / "tar-split.json.gz"
     record.write_bytes(gzip.compress(b'{"type":1,"name":"link/secret","size":5}\n'))
-    with pytest.raises(OSError, match="a link leads out of layer"):
+    with pytest.raises(OSError, match=r"link .*layer sha256:0"):
         list(StoredLayer(record, files, "sha256:0").read())

@@ -156,7 +156,7 @@ async def test_all_layers_are_fetched_if_the_engine_needs_them(cluster: Cluster)
 async def test_a_failure_names_each_source_and_leaves_nothing_behind(cluster: Cluster) -> None:
     await cluster.source()
     thief = await cluster.member("thief")
-    with pytest.raises(EngineRefusal, match=r"^host1: the leader did not let node thief have this image$"):
+    with pytest.raises(EngineRefusal, match=r"^host1: .*leader .*node thief"):
         await thief.get(REFERENCE, cluster.offer(), lambda text: None)
     assert cluster.told[-1].done and cluster.told[-1].error
     assert not list((cluster.folder / "thief" / "layers").iterdir())
@@ -192,7 +192,7 @@ async def test_a_host_refuses_an_image_that_it_cannot_run(cluster: Cluster, monk
     await cluster.source()
     monkeypatch.setattr(platform, "machine", lambda: "s390x")
     target = await cluster.member("target")
-    with pytest.raises(EngineRefusal, match=r"^the cluster's copy is for \w+, and this host is s390x$"):
+    with pytest.raises(EngineRefusal, match=r"copy .* host .*s390x$"):
         await target.get(REFERENCE, cluster.offer(), lambda text: None)
     assert not cluster.loaded
 
@@ -219,10 +219,10 @@ def test_each_disk_needs_room_only_for_its_own_copies(monkeypatch: pytest.Monkey
     free = {cache: 100_000_000, other_disk: 200_000_000}
     monkeypatch.setattr(shutil, "disk_usage", lambda folder: SimpleNamespace(free=free[folder]))
     check_space(100_000_000, cache, other_disk)
-    with pytest.raises(EngineRefusal, match=r"it needs 150 MB, and 100 MB are free in /$"):
+    with pytest.raises(EngineRefusal, match=r"150 MB.* 100 MB .* /$"):
         check_space(50_000_000, cache, cache)
     free[other_disk] = 90_000_000
-    with pytest.raises(EngineRefusal, match=r"it needs 100 MB, and 90 MB are free in /proc$"):
+    with pytest.raises(EngineRefusal, match=r"100 MB.* 90 MB .* /proc$"):
         check_space(50_000_000, cache, other_disk)
 
 

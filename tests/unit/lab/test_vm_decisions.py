@@ -111,7 +111,7 @@ def test_a_count_out_of_range_is_refused(tmp_path: Path, count: int) -> None:
 def test_power_is_refused_for_an_unknown_vm(tmp_path: Path) -> None:
     fleet = vms.Fleet(tmp_path)
     fleet.save(SETTINGS)
-    with pytest.raises(LabError, match=r"VM 'host9' does not exist.*host1, host2"):
+    with pytest.raises(LabError, match=r"'host9'.*host1, host2"):
         vms.power(fleet, ["host9"], on=False)
 
 

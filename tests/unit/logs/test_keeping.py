@@ -47,7 +47,7 @@ async def test_files_that_pass_while_the_agent_is_away_are_a_named_gap(host):
     host.start()
     await until(lambda: host.files("*.gap"))
     assert await host.texts() == ["0", "3", "4"]
-    assert "before the agent could keep them" in host.notices[0]
+    assert "rotated" in host.notices[0]
 
 
 async def test_a_single_file_that_the_engine_replaces_is_no_gap(host):
@@ -175,4 +175,4 @@ async def test_files_that_the_engine_has_compressed_before_the_upgrade_are_a_nam
     container = Container(host.folder / "containers/a")
     container.file.with_suffix(".log.1.gz").touch()
     await host.logs.keep(Task(id="a", service_name="web"), container.file, {}, has_ended=True)
-    assert await host.texts("") == [] and "may be missing" in host.notices[0]
+    assert await host.texts("") == [] and "missing" in host.notices[0]

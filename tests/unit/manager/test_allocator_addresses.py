@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import random
+import re
 from collections import Counter
 from typing import Any
 
@@ -42,7 +43,7 @@ def test_a_task_gets_its_requested_address_or_waits() -> None:
     assert world.get(wants[0]).networks_attachments[0].addresses == ["10.5.0.77/24"]
     why = [world.get(each).status.err.partition(": ")[2] for each in wants[1:]]
     assert why == ["it is in use", "it is outside the allocatable range", "it is in use", why[1]]
-    assert world.get(wants[2]).status.err.startswith("cannot allocate address 10.9.0.1 on network front: ")
+    assert re.search(r"address 10\.9\.0\.1 .*network front", world.get(wants[2]).status.err)
     world.drop(wants[0])
     world.plan()
     assert world.get(wants[1]).networks_attachments[0].addresses == ["10.5.0.77/24"]

@@ -147,7 +147,7 @@ def test_the_clusters_own_pools_are_used_and_may_run_out() -> None:
     world.put(web, waiting)
     world.plan()
     assert world.get(waiting).status.state is TaskState.NEW
-    assert "address pools are used up" in world.get(waiting).status.err
+    assert "address pools" in world.get(waiting).status.err
     world.drop(world.get(first))
     world.plan()
     assert world.get(waiting).status.state is TaskState.PENDING

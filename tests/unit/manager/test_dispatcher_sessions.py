@@ -319,6 +319,6 @@ def test_a_node_that_moves_into_a_cluster_network_is_refused_each_time(advertise
             peer.say(Hello(description=NodeDescription(), advertise=advertise, data_path=DataPath(data_path)))
             assert await peer.closed()
             status = world.node().status
-            assert status.state == "down" and "covers the cluster address 10.9.0.7" in status.message
+            assert status.state == "down" and "covers" in status.message and "10.9.0.7" in status.message
 
     simulate(scenario)

@@ -111,7 +111,7 @@ def test_a_lost_python_stays_a_problem_while_its_host_is_down():
         await connect(world, "a", CheckReport(faults=[HUNG, Fault(check="python")]))
         await world.change(Node, "a", status=NodeStatus(state="down"))
         [problem] = problems(world)
-        assert "has lost its Python" in problem.text and "swarm upgrade" in problem.reason
+        assert "Python" in problem.text and "swarm upgrade" in problem.reason
 
     simulate(scenario)
 

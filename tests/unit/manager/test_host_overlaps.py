@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import subprocess
 import sys
 
@@ -130,9 +131,9 @@ def test_an_existing_network_keeps_its_subnet_when_a_host_starts_to_use_it() -> 
 
 
 def test_a_host_that_cannot_work_in_the_cluster_does_not_join() -> None:
-    with pytest.raises(InvalidArgument, match=r"cannot join: .* ingress covers the DNS server 10.0.0.2.*network rm"):
+    with pytest.raises(InvalidArgument, match=r"join: .* ingress .*DNS server 10.0.0.2.*network rm"):
         overlaps.check_joining([network("ingress", "10.0.0.0/24", ingress=True)], "new", CLOUD)
-    with pytest.raises(InvalidArgument, match=r"cannot join: .* back covers the cluster address 10.9.0.7 of host new"):
+    with pytest.raises(InvalidArgument, match=r"join: .* back .*10.9.0.7 .*host new"):
         overlaps.check_joining([network("back", "10.9.0.0/24")], "new", [HostUse("member", "10.9.0.7")])
 
 
@@ -144,9 +145,9 @@ def test_a_host_with_other_overlaps_joins_and_they_are_reported() -> None:
 
 def test_a_member_may_not_move_into_a_network() -> None:
     networks, old = [network("back", "10.9.0.0/24")], host("a", address="192.0.2.1")
-    assert "covers the cluster address 10.9.0.7" in overlaps.moved_into(networks, old, host("a", address="10.9.0.7"))
+    assert "cluster address 10.9.0.7" in overlaps.moved_into(networks, old, host("a", address="10.9.0.7"))
     new_path = replace(old, host_uses=overlaps.with_data_path([], "10.9.0.7"))
-    assert "give the host another address, or remove network back" in overlaps.moved_into(networks, old, new_path)
+    assert re.search(r"another address.* network back", overlaps.moved_into(networks, old, new_path))
     assert not overlaps.moved_into(networks, old, host("a", address="192.0.2.2"))
     assert not overlaps.moved_into(networks, new_path, new_path), "an overlap that exists does not lock the node out"
 

@@ -202,7 +202,7 @@ async def test_a_deployment_fails_if_the_copy_does_not_end(world):
     await world.found()
     world.failing["b"] = ""
     await world.settle()
-    with pytest.raises(ClientError, match=r"a spare copy of the image app:1 \(waiting for b\)"):
+    with pytest.raises(ClientError, match=r"spare copy .*app:1 \(waiting .*b\)"):
         world.deployment_says()
     await world.change("a", status=DOWN)
     await world.settle()
@@ -214,7 +214,7 @@ async def test_a_deployment_fails_if_the_copy_does_not_end(world):
 async def test_without_sharing_nothing_is_copied(world):
     await world.found()
     await world.change("k", Cluster, spec=SwarmSpec(labels={"swarm.images": "off"}))
-    assert not (await world.settle()).keepers and "sharing is off" in world.deployment_says()[0]
+    assert not (await world.settle()).keepers and "swarm image sharing on" in world.deployment_says()[0]
 
 
 @pytest.mark.parametrize(("manager", "worker"), [(LOCAL, REGISTRY), (REGISTRY, LOCAL)])
@@ -289,7 +289,7 @@ async def test_the_removal_of_the_only_holder_waits_for_a_copy(world):
     removal = asyncio.create_task(image_copies.hand_over(SimpleNamespace(store=world.store, term="a")))
     await world.settle()
     assert not removal.done()
-    with pytest.raises(ClientError, match="which s_web needs: waiting for b"):
+    with pytest.raises(ClientError, match=r"s_web .*waiting .*\bb\b"):
         check()
     world.failing.clear()
     await world.settle()

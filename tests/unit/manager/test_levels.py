@@ -1,6 +1,7 @@
 """The leader raises the cluster's feature level, and refuses features above it and agents below it."""
 
 import asyncio
+import re
 
 import msgspec
 import pytest
@@ -79,7 +80,7 @@ def test_a_node_that_is_down_holds_the_level_until_it_is_removed():
     async def scenario(world):
         await world.create(Node(id="gone", status=NodeStatus(state="down")))
         await connect(world, "a", CURRENT)
-        with pytest.raises(FailedPrecondition, match=r"upgrade the agent on gone \(down; or remove the node\)$"):
+        with pytest.raises(FailedPrecondition, match=r"upgrade .* on gone \(down[^)]*\)$"):
             levels.require(world.store.view(), V0_5, "a volume")
         await world.delete(Node, "gone")
         await asyncio.sleep(0.1)
@@ -120,12 +121,10 @@ def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgrade
     async def scenario(world):
         await connect(world, "a", CURRENT)
         peer = await connect(world, "a", old)
-        assert "too old for this cluster" in (await peer.next()).type  # the old agent logs an unknown type
+        assert re.search(rf"too old .*level {CURRENT}", (await peer.next()).type)  # the old agent logs an unknown type
         assert await peer.closed() and await peer.silent()
         status = world.node("a").status
-        assert (
-            status.state == "down" and f"too old for this cluster, which has feature level {CURRENT}" in status.message
-        )
+        assert status.state == "down" and "too old" in status.message and f"level {CURRENT}" in status.message
         assert [one.level for one in levels.of_nodes(world.store.view())] == [old]
         index = world.store.index
         await connect(world, "a", old)
@@ -162,7 +161,7 @@ def test_a_message_of_a_newer_agent_is_skipped():
 def test_an_old_agent_gets_no_message_that_it_would_misread(message):
     async def scenario(world):
         old = await world.join("old")
-        with pytest.raises(FailedPrecondition, match=r"upgrade the agent on old$"):
+        with pytest.raises(FailedPrecondition, match=r"level .*upgrade .* on old$"):
             world.dispatcher.send("old", message)
         assert await old.silent() and world.dispatcher.send("old", OpenStream(id="2"))
         await connect(world, "new", V0_4)
@@ -171,14 +170,12 @@ def test_an_old_agent_gets_no_message_that_it_would_misread(message):
     simulate(scenario)
 
 
-@pytest.mark.parametrize(
-    ("kind", "text"), [("comet", "unknown kind 'comet'"), (FeatureLevel.KIND, f"has feature level {CURRENT + 1}")]
-)
+@pytest.mark.parametrize(("kind", "text"), [("comet", "kind 'comet'"), (FeatureLevel.KIND, f"level {CURRENT + 1}")])
 def test_a_manager_stops_at_an_entry_of_a_newer_agent_and_applies_no_part_of_it(kind, text):
     store = Store()
     newer = msgspec.Raw(b'{"ID": "level", "Level": %d}' % (CURRENT + 1))
     entry = StoreEntry(0, [Put("node", "n", msgspec.Raw(b'{"ID": "n"}')), Put(kind, "level", newer)])
-    with pytest.raises(TooNew, match=f"{text}.*upgrade this host"):
+    with pytest.raises(TooNew, match=rf"{text}.*`swarm upgrade`"):
         store.apply(1, encode_entry(entry))
     assert not store.view().all(Node)
 
@@ -187,5 +184,5 @@ async def test_a_snapshot_above_this_agents_level_is_refused():
     store = memory_store()
     await store.update(lambda tx: tx.create(FeatureLevel(id=FeatureLevel.ID, level=CURRENT)))
     newer = [part.replace(b'"Level":%d' % CURRENT, b'"Level":%d' % (CURRENT + 1)) for part in store.snapshot()]
-    with pytest.raises(SnapshotError, match="too old for this cluster"):
+    with pytest.raises(SnapshotError, match=rf"level {CURRENT + 1}.*`swarm upgrade`"):
         store.load(newer)

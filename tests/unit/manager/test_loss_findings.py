@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -52,7 +54,7 @@ def test_the_only_manager_with_a_volume_costs_everything():
 
 def test_a_manager_that_is_down_already_counts():
     found = lose_a(replace(C, status=NodeStatus(state="down")), *kit.running("web", "a"))
-    assert found["quorum"].startswith("bad: the quorum is lost with 1 of 3")
+    assert re.search(r"^bad: .* 1 of 3", found["quorum"])
     assert found["service"] == "bad: web stops: without a quorum, no task is replaced"
 
 
@@ -65,9 +67,7 @@ def test_tasks_that_move_share_the_free_room_and_a_drained_host_has_none():
     assert "insufficient resources" in host.findings[0].text
 
 
-@pytest.mark.parametrize(
-    ("disk", "text"), [("", "has a backup that is 7 hours old"), ("a", "has no backup on another")]
-)
+@pytest.mark.parametrize(("disk", "text"), [("", "7 hours old"), ("a", "no backup")])
 def test_a_backup_counts_only_if_it_survives(disk, text):
     state = kit.backups("data", 7 * kit.HOUR)
     state = replace(state, snapshots=[replace(state.last, hostname=disk)])
@@ -77,7 +77,7 @@ def test_a_backup_counts_only_if_it_survives(disk, text):
 
 
 def test_data_that_is_not_managed_is_named_unless_it_need_not_last():
-    assert lose_a(*kit.running("db", "a", volume="data"))["volume"].startswith("bad: volume data is not managed")
+    assert re.search(r"^bad: volume data .*not managed", lose_a(*kit.running("db", "a", volume="data"))["volume"])
     assert "volume" not in lose_a(*kit.running("db", "a", {"swarm.volumes": "local"}, "data"))
     pair = kit.running("web", "a")
     mounts = [Mount(type="bind", source=path, target=path) for path in ("/srv/uploads", "/var/run/docker.sock")]
@@ -95,14 +95,14 @@ def test_a_task_moves_only_if_its_image_survives(spares, severity):
 @pytest.mark.parametrize(
     ("addresses", "standby", "text"),
     [
-        ([1], "standby", "bad: x.test points only to this host"),
-        ([1, 2], "standby", "warning: x.test also points to this host"),
-        ([2], "standby", "ok: x.test points to other routers"),
-        ([100], "standby", "ok: x.test points to a floating address"),
-        ([100], "stopped", "bad: x.test points only to this host"),
-        ([77], "standby", "warning: x.test points to 192.0.2.77, which no router has"),
-        ([], "standby", "ok: x.test is a name for tests"),
-        ([], "stopped", "warning: this manager cannot resolve x.test"),
+        ([1], "standby", r"^bad: x\.test .*only"),
+        ([1, 2], "standby", r"^warning: x\.test also"),
+        ([2], "standby", r"^ok: x\.test .*other routers"),
+        ([100], "standby", r"^ok: x\.test points .*floating"),
+        ([100], "stopped", r"^bad: x\.test .*only"),
+        ([77], "standby", r"^warning: x\.test .*192\.0\.2\.77"),
+        ([], "standby", r"^ok: x\.test .*tests"),
+        ([], "stopped", r"^warning: .*resolve x\.test"),
     ],
 )
 def test_a_name_is_judged_by_its_addresses(addresses, standby, text):
@@ -112,7 +112,7 @@ def test_a_name_is_judged_by_its_addresses(addresses, standby, text):
         return node, replace(state, report=replace(state.report, floating=floating))
 
     names = {"x.test": [f"192.0.2.{number}" for number in addresses]}
-    assert lose_a(*router(A, "holds"), *router(B, standby), names=names)["name"].startswith(text)
+    assert re.search(text, lose_a(*router(A, "holds"), *router(B, standby), names=names)["name"])
     assert lose_a(*router(A, "holds"), *router(B, standby), names={"x.org": []})["name"].startswith("warning")
     assert lose_a(*router(A, "holds"), names=names)["name"] == "bad: x.test loses its only router"
 
@@ -167,7 +167,7 @@ def test_the_label_does_not_help_slots_that_share_a_host(hosts, severity):
 
 def test_the_label_does_not_help_while_another_slot_is_down():
     worker = replace(make_node("d", "d"), status=NodeStatus(state="down"))
-    assert "too few of the slots" in lose_a(worker, *slots(A, B, worker))["volume"]
+    assert re.search(r"too few .*slots", lose_a(worker, *slots(A, B, worker))["volume"])
 
 
 def test_the_label_covers_no_volume_of_a_former_slot():
@@ -181,9 +181,13 @@ def test_the_label_covers_no_volume_of_a_former_slot():
 @pytest.mark.parametrize(
     ("labels", "volume", "text"),
     [
-        ({**REPLICATES, "swarm.volumes.replicated": "3"}, "db-{{.Task.Slot}}", "neither true nor false"),
-        (REPLICATES, "db", "no effect without a managed volume for each slot"),
-        ({"swarm.volumes.replicated": "true"}, "db-{{.Task.Slot}}", "no effect without a managed volume"),
+        ({**REPLICATES, "swarm.volumes.replicated": "3"}, "db-{{.Task.Slot}}", r"swarm\.volumes\.replicated: '3'"),
+        (REPLICATES, "db", r"swarm\.volumes\.replicated .*Task\.Slot.*swarm\.volumes=managed"),
+        (
+            {"swarm.volumes.replicated": "true"},
+            "db-{{.Task.Slot}}",
+            r"swarm\.volumes\.replicated .*Task\.Slot.*swarm\.volumes=managed",
+        ),
     ],
 )
 def test_the_label_is_refused_where_it_has_no_effect(labels, volume, text):

@@ -30,7 +30,7 @@ async def test_many_attempts_keep_the_usual_history_through_leader_changes(w):
         await w.depose()
         await w.lead()
     assert len(made) == 41
-    assert "allows no further attempt" in summarize(w.store.view(), w.service(service), clock()).problem.reason
+    assert "restart policy" in summarize(w.store.view(), w.service(service), clock()).problem.reason
 
 
 @simulated

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 
 import pytest
 
@@ -177,7 +178,7 @@ async def test_a_job_that_failed_for_good_fails_the_update(w, action, state):
     await w.set_image(job, "dies:5")
     await w.set_image(web, "good:2")
     await w.until(lambda: "it failed" in w.message(web))
-    assert w.message(web).endswith("while waiting for job migrate to complete: it failed: task: non-zero exit (1)")
+    assert re.search(r"job migrate .*failed.*exit \(1\)$", w.message(web))
     await updated(w, web, state)
     assert ids(w, web) == before
 

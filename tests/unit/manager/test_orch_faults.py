@@ -1,6 +1,7 @@
 """What the scheduler and the orchestrators do with a host that fails a check."""
 
 import asyncio
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -140,7 +141,7 @@ def test_a_task_with_data_gets_no_successor_while_its_engine_hangs(mount, order)
             await w.set_node(old.node_id, availability="drain")
         await asyncio.sleep(600)
         assert [id_ for host in w.hosts.values() for id_ in host.containers] == [old.id]
-        assert order != "update" or "waiting for a host: the engine of host" in w.message(service)
+        assert order != "update" or re.search(r"waiting .*engine .*host", w.message(service))
         await fail(w, old.node_id)
         await w.until(lambda: [task.id == old.id for task in w.running(service)] == [order == "nothing"])
 
@@ -186,7 +187,7 @@ def test_an_update_stops_nothing_while_all_disks_fail():
             await fail(w, node_id, DISK)
         await w.force(service)
         await asyncio.sleep(300)
-        assert w.running(service) == [old] and "cannot write to the disk" in w.message(service)
+        assert w.running(service) == [old] and re.search(r"write .*disk", w.message(service))
         await fail(w, next(id_ for id_ in w.node_ids if id_ != old.node_id))
         await w.until(lambda: w.status(service) == "completed")
 

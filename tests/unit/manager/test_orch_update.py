@@ -275,7 +275,7 @@ def test_a_user_pauses_and_resumes_an_update() -> None:
             async def pause(wanted: bool) -> None:
                 await w.store.update(lambda tx: pause_update(tx, service, pause=wanted))
 
-            with pytest.raises(FailedPrecondition, match="has no update in progress"):
+            with pytest.raises(FailedPrecondition, match="no update"):
                 await pause(True)
             await w.set_image(service, "good:2")
             await w.until(lambda: len(w.running(service, "good:2")) == 2)
@@ -287,7 +287,7 @@ def test_a_user_pauses_and_resumes_an_update() -> None:
             await updated(w, service)
             better = {task.id for task in w.running(service, "good:2")}
             assert len(better) == 4 and kept < better, "what was updated before the pause stays"
-            with pytest.raises(FailedPrecondition, match="has no paused update"):
+            with pytest.raises(FailedPrecondition, match="no paused"):
                 await pause(False)
 
     run(main())

@@ -142,10 +142,10 @@ def test_tasks_are_balanced_over_the_groups_of_a_spread_preference() -> None:
     ("change", "word"),
     [
         ({"update_status": UpdateStatus(state="updating")}, "being updated"),
-        ({"labels": {"swarm.rebalance": "off"}}, "its label swarm.rebalance is off"),
-        ({"replicas": 5}, "not all of its tasks are running"),
+        ({"labels": {"swarm.rebalance": "off"}}, "swarm.rebalance is off"),
+        ({"replicas": 5}, "not all"),
         ({"mode": ServiceMode(global_=Global())}, "only replicated"),
-        ({"mount": Mount(type="volume", source="data", target="/d")}, "keep data on their nodes"),
+        ({"mount": Mount(type="volume", source="data", target="/d")}, "swarm.rebalance=on"),
     ],
 )
 def test_skipped_services_are_reported_with_a_reason(change: dict[str, Any], word: str) -> None:

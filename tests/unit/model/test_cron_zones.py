@@ -65,10 +65,10 @@ def test_the_next_time(text, after, due):
 
 @pytest.mark.parametrize(
     ("zone", "advice"),
-    [("Europe/Berln", "mean Europe/Berlin"), ("Tokyo", "mean Asia/Tokyo"), ("", "such as"), ("localtime", "such as")],
+    [("Europe/Berln", r"Europe/Berlin\?"), ("Tokyo", r"Asia/Tokyo\?"), ("", "such as"), ("localtime", "such as")],
 )
 def test_a_wrong_zone_is_refused_with_advice(zone, advice):
-    with pytest.raises(ValueError, match=f"is not a time zone.*{advice}"):
+    with pytest.raises(ValueError, match=rf"'{zone}'.* time zone.*{advice}"):
         Schedule.parse(f"CRON_TZ={zone} @daily")
 
 

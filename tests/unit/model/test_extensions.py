@@ -52,16 +52,16 @@ def test_gpus_are_all_a_count_or_a_list_of_ids() -> None:
 @pytest.mark.parametrize(
     ("labels", "words"),
     [
-        ({"swarm.task.shm_size": "big"}, "label swarm.task.shm_size: 'big' is not a size"),
+        ({"swarm.task.shm_size": "big"}, r"swarm\.task\.shm_size: 'big'"),
         ({"swarm.task.shm_size": "0"}, "above 0"),
-        ({"swarm.task.devices": "fuse"}, "'fuse' is not a device"),
+        ({"swarm.task.devices": "fuse"}, r"swarm\.task\.devices: 'fuse'"),
         ({"swarm.task.devices": "/dev/fuse:/dev/fuse:rx"}, "permissions"),
-        ({"swarm.task.privileged": "maybe"}, "neither true nor false"),
-        ({"swarm.task.gpus": "0"}, "not a GPU request"),
-        ({"swarm.task.runtime": "a b"}, "not a runtime name"),
-        ({"swarm.update.place_within": "soon"}, "not a duration"),
-        ({"swarm.rebalance": "auto"}, "not one of on, off"),
-        ({"swarm.job.cron": "* * * * *"}, "only jobs have a schedule"),
+        ({"swarm.task.privileged": "maybe"}, r"swarm\.task\.privileged: 'maybe'"),
+        ({"swarm.task.gpus": "0"}, r"swarm\.task\.gpus: '0'"),
+        ({"swarm.task.runtime": "a b"}, r"swarm\.task\.runtime: 'a b'"),
+        ({"swarm.update.place_within": "soon"}, r"swarm\.update\.place_within: 'soon'"),
+        ({"swarm.rebalance": "auto"}, r"swarm\.rebalance: 'auto'.* on, off"),
+        ({"swarm.job.cron": "* * * * *"}, r"swarm\.job\.cron: .*replicated-job"),
     ],
 )
 def test_invalid_labels_are_rejected_with_the_reason(labels: dict[str, str], words: str) -> None:
@@ -73,8 +73,8 @@ def test_invalid_labels_are_rejected_with_the_reason(labels: dict[str, str], wor
     ("labels", "words"),
     [
         ({"swarm.job.cron": "* * *"}, "label swarm.job.cron: .*3 fields"),
-        ({"swarm.job.cron": "@daily", "swarm.job.overlap": "queue"}, "not one of skip, replace"),
-        ({"swarm.job.missed": "run"}, "has no effect without swarm.job.cron"),
+        ({"swarm.job.cron": "@daily", "swarm.job.overlap": "queue"}, r"swarm\.job\.overlap: 'queue'.* skip, replace"),
+        ({"swarm.job.missed": "run"}, r"swarm\.job\.missed .*swarm\.job\.cron"),
     ],
 )
 def test_schedules_are_checked_when_they_are_declared(labels: dict[str, str], words: str) -> None:
@@ -110,11 +110,11 @@ def test_ports_may_be_bound_to_nodes_with_constraint_syntax() -> None:
     "text", ["", "edge==true", "node.labels.edge=true", "node.labels.==x", "node.rôle==x", "node.id==a,"]
 )
 def test_an_invalid_node_constraint_is_rejected(text: str) -> None:
-    with pytest.raises(ValueError, match=r"label swarm\.publish\.nodes: .* is not a node constraint"):
+    with pytest.raises(ValueError, match=r"swarm\.publish\.nodes: .* constraint"):
         check({"swarm.publish.nodes": text}, job=False)
 
 
 @pytest.mark.parametrize("text", ["", "10.0.0.5/8", "web", "10.0.0.5,", "fd00::1"])
 def test_an_invalid_address_is_rejected(text: str) -> None:
-    with pytest.raises(ValueError, match=r"label swarm\.publish\.addresses: .* is not an IPv4 address or network"):
+    with pytest.raises(ValueError, match=r"swarm\.publish\.addresses: .* IPv4"):
         check({"swarm.publish.addresses": text}, job=False)

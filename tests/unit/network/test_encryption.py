@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 import socket
 from dataclasses import replace
 from pathlib import Path
@@ -114,7 +115,7 @@ def test_a_host_without_wireguard_leaves_the_network_out_and_sends_nothing_in_th
 def test_a_malformed_key_is_reported_and_its_host_is_not_a_peer() -> None:
     result = planned(peers=[("other", PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03", "; rm -rf"))])
     assert result.wireguard_peers == {}
-    assert "peer row of network secret from node other" in result.problems[0]
+    assert re.search(r"peer row .*network secret .*node other", result.problems[0])
 
 
 def test_a_host_without_key_gets_no_entry_on_an_encrypted_network() -> None:

@@ -51,12 +51,12 @@ def test_which_networks_a_host_refuses(use, built, refused):
 
 def test_a_tolerated_clash_is_reported_with_the_way_out():
     [problem] = clashes(TABLES, [DNS], [BRIDGE])[1]
-    assert "its subnet 10.0.0.0/24 covers the DNS server 10.0.0.2; remove the network" in problem
+    assert re.search(r"10\.0\.0\.0/24 .*DNS server 10\.0\.0\.2\b.*--subnet", problem)
 
 
 def test_a_member_that_seems_dead_still_counts_and_a_host_name_is_ignored():
     tables = replace(TABLES, members={"10.0.2.40": "node n3", "manager.example": "a manager"})
-    assert "the cluster address 10.0.2.40 (node n3)" in clashes(tables, [], [])[0]["dual"]
+    assert "10.0.2.40 (node n3)" in clashes(tables, [], [])[0]["dual"]
 
 
 def test_before_the_first_manager_answers_only_networks_that_cut_the_host_off_are_removed():

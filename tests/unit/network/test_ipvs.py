@@ -120,7 +120,7 @@ def test_messages_are_laid_out_as_the_kernel_reads_them() -> None:
 
 
 def test_an_unknown_balancer_is_rejected_with_the_valid_names() -> None:
-    with pytest.raises(LookupError, match="use one of auto, ipvs, iptables"):
+    with pytest.raises(LookupError, match=r"nftables.* auto, ipvs, iptables"):
         choose("nftables")
     assert choose("iptables")[0] == "iptables"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import msgspec
@@ -199,7 +200,9 @@ def test_a_port_bound_to_addresses_matches_only_those_and_precedes_an_unbound_on
 
 
 def test_an_invalid_bind_address_of_a_port_is_an_error() -> None:
-    assert "are not IPv4" in endpoint_error(row(4, PortRow("tcp", 80, 8080, "ingress", "", ("-j ACCEPT",))))
+    assert re.search(
+        r"-j ACCEPT.* 8080 .*IPv4", endpoint_error(row(4, PortRow("tcp", 80, 8080, "ingress", "", ("-j ACCEPT",))))
+    )
 
 
 def test_only_a_bridge_that_outlived_its_network_is_removed() -> None:

@@ -103,7 +103,7 @@ async def test_attachments_per_node_and_network_are_limited(store):
             attachment_calls.create_attachment(tx, f"{node_id}{number:023}", node_id, "open")
 
     await store.update(lambda tx: take(tx, "n1", attachment_calls.MAX_ATTACHMENTS))
-    with pytest.raises(PermissionDenied, match="this host has 100 containers on network open"):
+    with pytest.raises(PermissionDenied, match=r"100 containers .*network open"):
         await store.update(lambda tx: attachment_calls.create_attachment(tx, TASK_ID, "n1", "open"))
     await store.update(lambda tx: take(tx, "n2", 1))
 

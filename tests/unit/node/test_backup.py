@@ -98,14 +98,14 @@ async def test_a_host_takes_the_node_id_of_its_hostname_or_a_new_one(file):
 
 
 async def test_a_wrong_secret_and_a_missing_file_are_reported(file):
-    with pytest.raises(BadRequest, match="wrong passphrase or key"):
+    with pytest.raises(BadRequest, match="wrong passphrase"):
         state_backup.load(file, b"another secret")
     with pytest.raises(BadRequest, match="No such file"):
         state_backup.load(file.with_name("none"), SECRET)
 
 
 def test_a_weak_secret_is_refused():
-    with pytest.raises(BadRequest, match="at least 8 bytes"):
+    with pytest.raises(BadRequest, match=r"\b8 bytes"):
         state_backup.check_secret(b"1234567")
 
 

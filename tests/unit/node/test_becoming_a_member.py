@@ -65,7 +65,7 @@ async def test_a_manager_without_its_certificate_stays_locked_until_the_file_is_
     key, file = node.manager().cluster.unlock_key, node.folder.certificates / "node.crt"
     node = await hosts.restarted()
     aside = file.rename(file.with_suffix(".aside"))
-    with pytest.raises(Unavailable, match="missing or incomplete"):
+    with pytest.raises(Unavailable, match=r"certificate .*missing"):
         await node.unlock(key)
     assert node.local_state == "locked"
     aside.rename(file)

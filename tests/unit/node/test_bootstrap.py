@@ -60,7 +60,7 @@ def test_pools_have_defaults():
         (["10.0.0.0/8"], 30, "subnet size is out of range: 30"),
         (["10.0.0.0/26"], 24, "Subnet size is too small for pool"),
         (["nonsense"], 24, "invalid base pool nonsense: invalid CIDR address: nonsense"),
-        (["10.0.0.1/8"], 24, "invalid base pool 10.0.0.1/8: host bits are set; use 10.0.0.0/8"),
+        (["10.0.0.1/8"], 24, r"10\.0\.0\.1/8.* 10\.0\.0\.0/8"),
         (["10.0.0.0/8"], 7, 'invalid CIDR: "10.0.0.0/8". Subnet size is too small for pool: 7'),
         (["10.0.0.0/8", "10.5.0.0/16"], 24, "overlaps"),
     ],

@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import re
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from swarm_agent.node.role_switch import RoleSwitch
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.raft.errors import REJOIN
 from swarm_agent.worker.engine_calls import Engine
 from tests.support.waiting import until
 
@@ -69,9 +71,8 @@ async def test_a_damaged_log_is_reported_with_recovery_steps(host):
     (folder.raft / "0000000000000001.wal").write_bytes(b"something else" * 100)
     await host.start()
     text = await failure(host)
-    assert "the file does not have the expected log header" in text
-    assert "remove this node from the cluster, delete the directory and join again" in text
-    assert "restore a backup" in text
+    assert "log header" in text
+    assert REJOIN in text
     assert host.local_state == "error"
     with pytest.raises(Unavailable, match="join again"):
         host.manager()
@@ -91,8 +92,8 @@ async def test_a_missing_certificate_is_reported(host, monkeypatch):
     folder = host.member("worker")
     (folder.certificates / "node.key").unlink()
     await host.start()
-    assert "is missing or incomplete" in await failure(host)
-    with pytest.raises(Unavailable, match="is missing or incomplete"):
+    assert re.search(r"certificate .*missing", await failure(host))
+    with pytest.raises(Unavailable, match=r"certificate .*missing"):
         host.manager()
     for enter in (host.init(InitRequest()), host.join(JoinRequest(remote_addrs=["127.0.0.1:1"]))):
         with pytest.raises(Unavailable, match="already part of a swarm"):

@@ -46,7 +46,7 @@ async def cluster(hosts, tmp_path, monkeypatch):
 async def refused(node):
     await until(lambda: node.error and not node.node_id)
     assert node.local_state == "error" and node.error.startswith("this host is a clone of node ")
-    with pytest.raises(Unavailable, match=r"run the playbook swarm\.cluster\.site"):
+    with pytest.raises(Unavailable, match=r"clone .*swarm\.cluster\.site"):
         node.manager()
 
 

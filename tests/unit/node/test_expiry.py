@@ -3,6 +3,7 @@
 import asyncio
 import datetime
 import random
+import re
 from dataclasses import replace as changed
 
 import msgspec
@@ -132,8 +133,8 @@ async def test_the_only_manager_returns_by_itself_and_a_worker_with_the_token(si
     await site.active("m1")
     await worker.settled()
     assert worker.local_state == "error"
-    assert f"expired on {NOW - 10 * DAY:%Y-%m-%d}" in worker.error and "run `swarm init`" in worker.error
-    assert "The node keeps its id and its volumes" in caplog.text
+    assert f"expired on {NOW - 10 * DAY:%Y-%m-%d}" in worker.error and "`swarm init`" in worker.error
+    assert re.search(r"keeps .* id .* volumes", caplog.text)
 
     await worker.join(site.request(site.tokens.worker))
     await site.active("w")
@@ -152,7 +153,7 @@ async def test_three_locked_managers_return_once_two_are_unlocked(site):
     assert first.local_state == "locked"
     unlocking = asyncio.create_task(first.unlock(site.unlock_key))
     await until(lambda: first.membership and first.membership.certificates.temporary, PATIENCE)
-    assert "start the other managers, and unlock them" in first.error
+    assert "other managers" in first.error and "unlock" in first.error
     assert site.stored("m1") == before, "the temporary certificate must not reach the disk"
     await second.unlock(site.unlock_key)
     await unlocking
@@ -202,16 +203,14 @@ async def test_a_former_manager_gains_nothing_from_the_roots_key(site):
                 await call(method, site.addresses["m1"], path, holder.client_context(), connect_timeout=PATIENCE)
 
     await refused("is no longer a manager")
-    assert former.local_state == "error" and "If they work already, run `swarm init`" in former.error
+    assert former.local_state == "error" and "other managers" in former.error and "`swarm init`" in former.error
     await site.remove("m3")
     await until(lambda: site.node("m3") is None)
     await refused("was removed from the cluster")
     await site.write(lambda tx: tx.update(replace(tx.cluster(), blacklisted={})))  # as after some months
     await until(lambda: not site.nodes["m1"].manager().cluster.blacklisted)
     await refused("is not in this manager's list of nodes")
-    with pytest.raises(
-        RemoteError, match="was removed from the cluster; run `docker --context swarm swarm leave --force`"
-    ):
+    with pytest.raises(RemoteError, match=r"removed .*`docker --context swarm swarm leave --force`"):
         await former.join(site.request(site.tokens.manager))
 
 
@@ -252,7 +251,7 @@ async def test_former_managers_do_not_renew_each_other_after_a_forced_new_cluste
     former = [await site.start(name) for name in ("m2", "m3")]
     await until(lambda: any(node.manager().raft.is_leader for node in former), PATIENCE, despite=(Unavailable,))
     await asyncio.sleep(1)  # a leader's loops would have started
-    assert all("run `swarm init`" in node.error for node in former)
+    assert all("`swarm init`" in node.error for node in former)
     for node in former:
         await node.join(site.request(site.tokens.manager))
     await site.active("m2", "m3")
@@ -266,7 +265,7 @@ async def test_without_the_roots_key_a_forced_new_cluster_changes_nothing(site):
     await site.write(lambda tx: tx.update(replace(tx.cluster(), subnet_size=25)))  # stores that the first is committed
     await site.age("m1", "m2")
     survivor = await site.start("m1")
-    await until(lambda: "lacks the root certificate's private key" in survivor.error, PATIENCE)
+    await until(lambda: re.search(r"root .*private key", survivor.error), PATIENCE)
     with pytest.raises(Unavailable, match="nothing was changed"):
         await survivor.init(InitRequest(force_new_cluster=True))
     assert len(survivor.manager().raft.membership.voters) == 2
@@ -300,7 +299,7 @@ async def test_a_request_that_is_not_the_nodes_own_is_refused(site):
     worker, expired, managers = await site.start("w"), site.stored("w"), [site.addresses["m1"]]
     with pytest.raises(ClusterError, match="valid join token is necessary"):
         await worker.join(site.request(new_token(site.root.cert, random.Random(1))))
-    with pytest.raises(BadRequest, match="keeps its addresses"):
+    with pytest.raises(BadRequest, match=r"addresses .*expired"):
         await worker.join(site.request(site.tokens.worker, advertise_addr="127.0.0.9"))
     assert site.stored("w") == expired and worker.local_state == "error"
 
@@ -309,16 +308,16 @@ async def test_a_request_that_is_not_the_nodes_own_is_refused(site):
     by_a_node = Authority(expired.cert, expired.key).issue(request, first.identity, NOW - 20 * DAY, DAY)
     by_a_node += expired.cert
     for certificate, text in (
-        (changed(expired, key=authority.new_key()), "not signed with the key"),
-        (changed(expired, cert=foreign), "not from this cluster"),
-        (changed(expired, cert=by_a_node), "not from this cluster"),
-        (changed(expired, cert="text"), "cannot be parsed"),
-        (first, "needs the managers' join token"),
+        (changed(expired, key=authority.new_key()), r"not signed .*key"),
+        (changed(expired, cert=foreign), r"certificate .*this cluster"),
+        (changed(expired, cert=by_a_node), r"certificate .*this cluster"),
+        (changed(expired, cert="text"), r"expired certificate .*parsed"),
+        (first, r"manager.* join token"),
     ):
         with pytest.raises(RemoteError, match=text):
             await request_readmission(managers, site.tokens.worker, certificate)
     body = ReadmissionRequest(token=site.tokens.worker, csr=request, certificate=expired.cert, proof=b"")
-    with pytest.raises(RemoteError, match="not signed with the key"):
+    with pytest.raises(RemoteError, match=r"not signed .*key"):
         await call("POST", managers[0], "/v1/readmit", tls.root_only_context(expired.root), msgspec.json.encode(body))
 
 
@@ -327,7 +326,7 @@ async def test_an_old_disk_and_the_token_do_not_take_the_place_of_a_running_node
     await until(lambda: site.node("w").status.state == "ready", PATIENCE)
     present, key = site.stored("w"), authority.new_key()
     cert = site.root.issue(authority.new_signing_request(key), present.identity, NOW - 100 * DAY, 90 * DAY)
-    with pytest.raises(RemoteError, match="is connected with a newer certificate"):
+    with pytest.raises(RemoteError, match=r"newer certificate.*swarm leave --force"):
         await request_readmission([site.addresses["m1"]], site.tokens.worker, changed(present, cert=cert, key=key))
     await request_readmission([site.addresses["m1"]], site.tokens.worker, present)  # a session can outlast its end
 

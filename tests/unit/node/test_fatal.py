@@ -1,5 +1,6 @@
 """On a stop request or a fatal error, the process exits and logs the reason, even if a component hangs."""
 
+import re
 import subprocess
 import sys
 
@@ -57,13 +58,11 @@ def run_agent(folder, *arguments):
 def test_a_failed_sync_ends_the_process_with_an_explanation(tmp_path, stop):
     ended = run_agent(tmp_path, stop, "fatal")
     assert ended.returncode == 1, ended.stderr
-    assert (
-        f"CRITICAL the agent cannot continue: could not sync {tmp_path}/0001.wal: Input/output error." in ended.stderr
-    )
-    assert "check the disk (space, dmesg) and restart the agent" in ended.stderr
+    assert re.search(rf"CRITICAL .*sync {tmp_path}/0001\.wal: Input/output error", ended.stderr)
+    assert "dmesg" in ended.stderr
 
 
 def test_a_requested_stop_completes_and_logs_the_task_that_hangs(tmp_path):
     ended = run_agent(tmp_path, "hangs", "ordered")
     assert ended.returncode == 0, ended.stderr
-    assert "ERROR shutdown waits for task the hanging part at " in ended.stderr
+    assert re.search(r"ERROR shutdown .*the hanging part at", ended.stderr)

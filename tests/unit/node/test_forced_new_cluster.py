@@ -57,7 +57,7 @@ async def test_settings_that_the_request_omits_are_kept(manager):
 @pytest.mark.parametrize(
     ("wrong", "text"),
     [
-        ({"listen_addr": "203.0.113.7:2377"}, "could not listen on 203.0.113.7"),
+        ({"listen_addr": "203.0.113.7:2377"}, r"listen .*203\.0\.113\.7"),
         ({"availability": "asleep"}, "invalid Availability"),
     ],
 )
@@ -72,14 +72,14 @@ async def test_a_taken_port_leaves_the_manager_as_it_was(manager, hosts):
     address = manager.manager().leader_addr
     other, taken = await hosts.make("other"), init_request()
     await other.init(taken)
-    with pytest.raises(BadRequest, match=r"could not listen on 127\.0\.0\.1"):
+    with pytest.raises(BadRequest, match=r"listen .*127\.0\.0\.1.* in use"):
         await manager.init(InitRequest(force_new_cluster=True, listen_addr=taken.listen_addr))
     await manager.settled()
     assert manager.local_state == "active" and manager.manager().leader_addr == address
 
 
 async def test_the_data_path_port_of_a_cluster_cannot_be_changed(manager):
-    with pytest.raises(BadRequest, match="the data path port of an existing cluster cannot be changed from 4789"):
+    with pytest.raises(BadRequest, match=r"data path port .*4789"):
         await manager.init(InitRequest(force_new_cluster=True, data_path_port=4800))
     assert manager.local_state == "active"
 

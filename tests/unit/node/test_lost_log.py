@@ -1,6 +1,7 @@
 """A manager that lost its raft log must not return as the same member, because it has forgotten its promises."""
 
 import datetime
+import re
 import socket
 from pathlib import Path
 
@@ -76,4 +77,4 @@ async def test_a_manager_without_its_log_returns_as_a_new_member(resumed, caplog
     again = await resumed()
     assert again.state.raft_id == again.manager.raft.id != 5 and not again.manager.is_member
     assert resumed.folder.load().raft_id == again.state.raft_id
-    assert "joining raft again as a new member" in caplog.text
+    assert re.search(r"no raft log .*new member", caplog.text)

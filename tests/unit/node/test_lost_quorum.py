@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import re
 
 import msgspec
 import pytest
@@ -101,7 +102,7 @@ async def test_a_survivor_reports_who_answers_and_refuses_while_it_has_a_leader(
     assert not report.has_leader and all(node.votes for node in report.nodes)
     assert seen[group.ids["h2"]].position.index == group["h2"].manager().raft.status().last
     assert [seen[group.ids[name]].presence for name in ("h2", "h3")] == [Presence.AGENT, Presence.MACHINE]
-    with pytest.raises(BadRequest, match="not the id of another node"):
+    with pytest.raises(BadRequest, match=r"\bid .*another node"):
         await group.recover("h1")
 
     await group.recover("h3", "h4")
@@ -123,7 +124,7 @@ async def test_lost_managers_that_return_with_a_quorum_never_lead(group, monkeyp
     await group.hosts.stop("h2")
     await group.start("h2")
     await until(lambda: group["h2"].error == HOST_REMOVED)
-    with pytest.raises(Unavailable, match="was removed from its cluster"):
+    with pytest.raises(Unavailable, match=r"removed .*swarm leave --force"):
         group["h2"].manager()
     await group["h2"].leave(force=True)
     assert group["h2"].local_state == "inactive"
@@ -205,7 +206,7 @@ async def test_a_worker_takes_over_from_a_state_backup_and_the_only_manager_yiel
     await asyncio.sleep(1)  # certificates count in seconds, and the next one must be newer
     await group.hosts.stop("h1")
     await until(lambda: not group["h2"].membership.session.connected.is_set())
-    with pytest.raises(BadRequest, match="cannot be restored"):
+    with pytest.raises(BadRequest, match="wrong passphrase"):
         await group["h2"].survey_backup(str(path), b"another password of some length")
     report = await group["h2"].survey_backup(str(path), secret)
     assert report.from_backup and [node.id for node in report.nodes if node.votes] == request.lost
@@ -232,7 +233,7 @@ async def test_the_modules_steps_bring_the_second_survivor_back_as_a_manager(gro
     ):
         with pytest.raises(ClientError, match="`swarm recover`"):
             await asyncio.to_thread(status, Client(first.path), console_for(shown := io.StringIO()))
-        assert "a quorum needs 3 of 4 managers" in shown.getvalue()
+        assert re.search(r"quorum .*3 of 4", shown.getvalue())
         steps = {name: Quorum(Client(str(door.path)), False, 60) for name, door in (("h1", first), ("h2", second))}
 
         def planned():

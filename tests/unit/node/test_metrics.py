@@ -182,7 +182,7 @@ async def test_the_port_serves_metrics_and_nothing_else() -> None:
 
 @pytest.mark.parametrize("address", ["9323", "host:", ":1", "host:99999"])
 async def test_an_invalid_address_is_refused_with_an_example(address: str) -> None:
-    with pytest.raises(ValueError, match=r"HOST:PORT, such as 127\.0\.0\.1:9323"):
+    with pytest.raises(ValueError, match=r"metrics_addr .*HOST:PORT"):
         await serve_metrics(lambda: asyncio.sleep(0, ""), address)
 
 

@@ -188,6 +188,6 @@ def test_the_state_of_a_newer_agent_is_refused_and_left_alone(release, newer):
     written = json.loads(file.read_text())
     assert written["format"] == FORMAT
     file.write_text(text := json.dumps(written | newer))
-    with pytest.raises(StateError, match="upgrade this host"):
+    with pytest.raises(StateError, match="`swarm upgrade`"):
         folder.load()
     assert file.read_text() == text

@@ -41,7 +41,7 @@ def clocks(tmp_path, monkeypatch):
 
 async def test_a_node_keeps_its_certificate_while_the_leader_is_ahead(clocks):
     clocks.leaders = NOW + 2 * DAY
-    with pytest.raises(ClusterError, match="correct the clock"):
+    with pytest.raises(ClusterError, match=r"new certificate .*clock"):
         await clocks.renewal.reconcile()
     assert clocks.holder.current == clocks.first
     clocks.leaders = NOW

@@ -1,6 +1,7 @@
 """The disk reserve, on real small file systems."""
 
 import contextlib
+import errno
 import itertools
 import os
 import shutil
@@ -86,7 +87,7 @@ def test_only_a_vital_file_gets_an_inode_of_the_reserve(disk):
     with contextlib.suppress(OSError):
         for number in itertools.count():
             (disk / str(number)).touch()
-    with pytest.raises(OSError, match="No space"):
+    with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
         write_private(disk / "stamp", b"x")
     write_vital(disk / "new/marker", b"x")
     assert (disk / "new/marker").read_bytes() == b"x" and RESERVE.free_portion()
@@ -106,7 +107,7 @@ def test_the_raft_log_reuses_its_space_beside_a_writer_and_fails_without_a_reser
             write(storage, index)
             storage.wal.release(index - 1)
         RESERVE.remove()
-        with pytest.raises(DiskFailed, match="No space"):
+        with pytest.raises(DiskFailed, match=os.strerror(errno.ENOSPC)):
             write(storage, 21)
     with open_log() as storage:
         assert [entry.data for entry in storage.wal.load().entries] == [bytes([20]) * 2 * PIECE]

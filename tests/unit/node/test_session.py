@@ -4,6 +4,7 @@ import asyncio
 import gc
 import logging
 import random
+import re
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -74,7 +75,7 @@ async def session(known):
 async def test_a_session_with_a_manager_that_gossip_finds_dead_is_closed_once(two, session, known, caplog):
     known.dead.add(two[0].id)
     await until(lambda: known.states[:3] == [True, False, True])  # no other leader, so it is retried last
-    assert f"closing the session with {two[0].address}: gossip reports it as dead" in caplog.text
+    assert re.search(rf"closing .*{two[0].address}: gossip .*dead", caplog.text)
     await asyncio.sleep(2.5)  # several heartbeats
     assert session.connected.is_set() and known.states == [True, False, True]
 
@@ -85,7 +86,7 @@ async def test_a_session_is_closed_when_raft_has_another_leader(two, session, kn
     assert known.states == [True]
     known.leader = two[1].address
     await until(lambda: known.states[:3] == [True, False, True])
-    assert f"closing the session with {two[0].address}: {two[1].address} is now the leader" in caplog.text
+    assert re.search(rf"closing .*{two[0].address}: {two[1].address} .*leader", caplog.text)
 
 
 async def test_a_shorter_heartbeat_period_ends_the_wait_for_the_next_beat(session, known, monkeypatch):

@@ -46,5 +46,5 @@ async def test_an_answer_without_a_certificate_is_an_error_that_names_the_author
     context = tls.external_context(certificate(root, "n"), root.cert)
     async with RawTestServer(sign) as server:
         url = str(server.make_url("/sign"))
-        with pytest.raises(SigningFailed, match=f"no external CA signed the certificate: {url}"):
+        with pytest.raises(SigningFailed, match=rf"external CA .*{url}"):
             await _sign_externally([url], root.cert, csr, Identity("n", "worker", "c"), context)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -170,7 +171,7 @@ def test_only_an_error_about_the_engines_missing_chains_is_reworded():
         "network back is not usable on this host after 20 s: engine network back: Failed to Setup IP tables: "
         "(iptables failed: iptables --wait -t nat -I DOCKER -i br0 -j RETURN: No chain/target/match by that name."
     )
-    assert explained(raw, "host2").startswith("the engine's firewall rules on host2 are gone; run `systemctl restart")
+    assert re.search(r"firewall .*host2 .*`systemctl restart docker`", explained(raw, "host2"))
     assert explained(other := raw.replace("DOCKER", "SWARM"), "host2") == other
 
 

@@ -1,5 +1,6 @@
 """The problems of failed checks and of tasks that wait without an end."""
 
+import re
 import time
 
 import pytest
@@ -83,7 +84,7 @@ async def test_a_host_that_runs_without_a_link_to_the_leader_is_not_called_down(
     leader, other = world.get(Node, "n1"), world.get(Node, "n2")
     await world.put(replace(leader, faults=[Fault("link", peer="n2")]), replace(other, status=NodeStatus(state="down")))
     [(text, reason)] = problems_after(world, 0)
-    assert text == "host1 and host2 have no link to each other" and "host2 runs, but counts as down" in reason
+    assert text == "host1 and host2 have no link to each other" and re.search(r"host2 runs.* down", reason)
     await world.put(leader)  # the verdict ends with the peer
     assert [text for text, _ in problems_after(world, 0)] == ["the host is down"]
 

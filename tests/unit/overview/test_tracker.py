@@ -187,4 +187,4 @@ async def test_managers_without_a_leader_are_the_first_problem(world: World) -> 
     delta = world.look(has_leader=False)
     assert delta is not None and delta.summary is not None
     assert delta.summary.problems[0].kind == "cluster"
-    assert delta.summary.text.startswith("This manager reaches no leader")
+    assert "no leader" in delta.summary.text

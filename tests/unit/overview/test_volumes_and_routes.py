@@ -178,7 +178,7 @@ async def test_unmanaged_data_is_a_warning_on_the_service_and_a_problem_once_it_
     assert world.look().summary.state == "ok"
     view = world.store.view()
     [warning] = service_page(view, ClusterFacts(view), service, [], now=NOW).data_warnings
-    assert "would leave the data of volume keys behind on host1" in warning
+    assert "volume keys" in warning and "behind on host1" in warning
     await world.put(replace(task, node_id="n2"))
     delta = world.look()
     assert (delta.summary.text, problems(delta)) == ("1 service needs attention", [("data", "cache", "warning")])

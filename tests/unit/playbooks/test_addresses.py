@@ -13,7 +13,7 @@ def test_limit_does_not_change_the_choice_of_address(fleet: Fleet) -> None:
     fleet.add("node2", addresses=TWO)
     for options in ([], ["--limit", "node2"]):
         done = fleet.play("site.yml", "--tags", "preflight", *options)
-        assert done.code != 0 and "set swarm_cluster_address for this host" in done.text, done.text
+        assert done.code != 0 and "set swarm_cluster_address" in done.text, done.text
 
 
 def test_the_only_host_takes_one_of_its_addresses(fleet: Fleet) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.unit.playbooks.conftest import Fleet
@@ -25,7 +27,7 @@ def test_no_cluster_is_created_while_a_manager_is_unreachable(fleet: Fleet) -> N
     fleet.add("node2")
     done = fleet.play("site.yml")
     assert done.code != 0 and "node1" in done.text and "No route to host" in done.text
-    assert "remove it from the group managers" in done.text
+    assert re.search(r"lost[^.]* group managers", done.text)
     assert fleet.host("node2")["node"] == "" and fleet.calls("swarm_cluster") == []
 
 

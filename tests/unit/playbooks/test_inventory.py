@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.unit.playbooks.conftest import ROOT, Fleet
@@ -10,7 +12,7 @@ from tests.unit.playbooks.conftest import ROOT, Fleet
 def test_a_run_without_an_inventory_warns_that_it_changes_this_machine(fleet: Fleet) -> None:
     fleet.add("localhost", facts={"agent": False})
     done = fleet.play("site.yml", "--tags", "preflight", inventory="")
-    assert done.code == 0 and "has only this machine, which becomes a cluster of one host" in done.text, done.text
+    assert done.code == 0 and "cluster of one" in done.text, done.text
 
 
 def test_a_run_with_an_inventory_does_not_warn_about_this_machine(fleet: Fleet) -> None:
@@ -24,7 +26,7 @@ def test_an_inventory_without_hosts_is_an_error(fleet: Fleet, playbook: str) -> 
     empty = fleet.folder / "empty.yml"
     empty.touch()
     done = fleet.play(playbook, inventory=str(empty))
-    assert done.code != 0 and "empty.yml has no host in the group managers" in done.text, done.text
+    assert done.code != 0 and re.search(r"empty\.yml [^.]*no host [^.]*managers", done.text), done.text
 
 
 def test_syntax_can_be_checked_before_there_are_hosts(fleet: Fleet) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.unit.playbooks.conftest import Fleet
@@ -42,7 +44,7 @@ def test_removing(hosts: Fleet, name: str, host: str) -> None:
 def test_the_owner_of_a_volume_is_removed_only_with_consent(hosts: Fleet) -> None:
     hosts.add("db", "workers", member=True, dead=True, volumes=["ledger"])
     done = hosts.play("playbooks/remove_node.yml", "-e", "swarm_node=db")
-    assert done.code != 0 and "db still owns the volumes ledger" in done.text and changed(hosts) == []
+    assert done.code != 0 and re.search(r"db [^.]*owns [^.]*ledger", done.text) and changed(hosts) == []
     done = hosts.play("playbooks/remove_node.yml", "-e", "swarm_node=db", "-e", "swarm_abandon_volumes=true")
     assert done.code == 0 and changed(hosts) == [("id-db", "absent")], done.text
 
@@ -50,5 +52,5 @@ def test_the_owner_of_a_volume_is_removed_only_with_consent(hosts: Fleet) -> Non
 @pytest.mark.parametrize("playbook", ["drain", "remove_node"])
 def test_a_typo_is_an_error(hosts: Fleet, playbook: str) -> None:
     done = hosts.play(f"playbooks/{playbook}.yml", "-e", "swarm_node=web11")
-    assert done.code != 0 and "web11 is neither a host of the inventory nor a node of the cluster" in done.text
+    assert done.code != 0 and re.search(r"web11 [^.]*neither [^.]*inventory", done.text)
     assert "manager1, vm-17, vm-18" in done.text and changed(hosts) == []

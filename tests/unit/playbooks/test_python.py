@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 
@@ -42,6 +43,6 @@ def test_a_stranded_agent_is_repaired_before_the_cluster_must_be_healthy(fleet: 
     fleet.add("manager1", member=True)
     fleet.add("worker1", "workers", member=True, facts={"agent_stranded": True, "has_router": True})
     done = fleet.play("playbooks/upgrade.yml", "--check")
-    assert done.code and "first installs the agent again on worker1" in done.text, done.text
+    assert done.code and re.search(r"agent again [^.]*worker1", done.text), done.text
     [repair] = fleet.calls("swarm_agent")
     assert repair["host"] == "worker1" and repair["arguments"]["router_unit"] and not fleet.calls("swarm_ready")

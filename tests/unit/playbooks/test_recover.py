@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from msgspec.structs import replace
 
 from tests.unit.collection.test_quorum_plan import PINNED, host, manager
@@ -22,7 +24,7 @@ def test_the_newest_survivor_acts_although_the_first_host_is_dead(fleet: Fleet) 
         "h2", member=True, report=manager(2, address="h2:2377", index=51, volumes=[replace(PINNED, node_id="n4")])
     )
     done = fleet.play(RECOVER)
-    assert done.code == 0 and "Remove h3 from the inventory" in done.text, done.text
+    assert done.code == 0 and re.search(r"Remove h3 [^.]*inventory", done.text), done.text
     assert changes(fleet) == [("h1", "following"), ("h2", "finished"), ("h2", "following"), ("h2", "restored")]
     assert fleet.calls("swarm_recovery")[-1]["arguments"]["nodes"] == ["n3", "n5", "n6"]
     assert "swarm_node=h4" in done.text
@@ -41,7 +43,7 @@ def test_a_host_that_answers_with_an_error_does_not_count_as_lost(fleet: Fleet) 
     fleet.add("h1", member=True, report=manager(1, address="h1:2377"))
     fleet.add("h2", member=True, failing=["swarm_quorum"])
     done = fleet.play(RECOVER)
-    assert done.code != 0 and "h2 answers, but has given no report" in done.text and not changes(fleet), done.text
+    assert done.code != 0 and re.search(r"h2 answers[^.]* no report", done.text) and not changes(fleet), done.text
 
 
 def test_check_mode_plans_with_the_workers_state_backup_and_leaves_no_file(fleet: Fleet) -> None:
@@ -56,7 +58,7 @@ def test_check_mode_plans_with_the_workers_state_backup_and_leaves_no_file(fleet
     reports = {"report": host(6, address="h6:2377"), "backup": manager(6, from_backup=True)}
     fleet.add("h6", "workers", member=True, inventory=own, **reports)
     done = fleet.play(RECOVER, "--check", "-e", f"swarm_backup_repository=cluster swarm_backup_key_file={key}")
-    assert done.code == 0 and "h6 becomes the only manager, from the state backup" in done.text, done.text
+    assert done.code == 0 and re.search(r"h6 [^.]*only manager[^.]* state backup", done.text), done.text
     [restored] = (it["arguments"] for it in fleet.calls("swarm_quorum") if it["arguments"].get("state") == "restored")
     assert restored["password"] == "the password"
     assert not fleet.calls("swarm_recovery") and not list(run.iterdir())

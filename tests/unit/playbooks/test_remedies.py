@@ -58,7 +58,7 @@ async def test_ansible_advises_playbooks(failing):
     command = [sys.executable, "-m", "ansible", "playbook", "-i", failing.with_name("hosts.json"), failing]
     done = await asyncio.to_thread(subprocess.run, command, cwd=ROOT, capture_output=True, text=True)
     said = " ".join(done.stdout.split())
-    assert "remove it with playbooks/remove_node.yml." in said
+    assert "playbooks/remove_node.yml" in said
     assert f"{OF_THE_AGENT}, or playbooks/replace_node.yml -e swarm_node=one" in said
 
 
@@ -70,7 +70,7 @@ async def test_the_command_advises_commands_and_rewrites_no_text(failing, monkey
     code = await asyncio.to_thread(playbook.run, "failing", [folder / "hosts.json"], {}, Logins(folder), folder, report)
     assert output.warnings == []  # `raw` complains about an environment
     said = report.failure(code, set())
-    assert "remove it with `swarm host rm`." in said
+    assert "`swarm host rm`" in said
     assert f"{OF_THE_AGENT}, or `swarm host replace one`" in said
 
 

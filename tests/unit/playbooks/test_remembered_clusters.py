@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -56,9 +57,9 @@ def test_no_verb_takes_the_remembered_cluster_while_docker_names_another(
     assert "selects ssh://127.0.0.1:2" in swarm(verb, 1)
     monkeypatch.setenv("DOCKER_HOST", "ssh://127.0.0.1:3")
     assert "selects ssh://127.0.0.1:3" in swarm(verb, 1)
-    assert "unless you add --cluster live" in swarm("cluster use live")
+    assert "--cluster live" in swarm("cluster use live")
     with locked(clusters.load_cluster("live")):
-        assert "another command is changing the hosts of live" in swarm(f"{verb} --cluster live", 1)
+        assert re.search(r"another command .* live", swarm(f"{verb} --cluster live", 1))
 
 
 def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> None:
@@ -66,7 +67,7 @@ def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> 
     clusters.write_file(Path("group_vars/all.yml"), "admin: me\nansible_user: '{{ admin }}'\nansible_port: 1\n")
     swarm("cluster add old mine.ini")
     assert clusters.find_cluster(None).managers == ("ssh://me@[::1]:1",)
-    assert "already a cluster live" in swarm("cluster add live mine.ini", 1)
+    assert re.search(r"cluster live.*`swarm cluster forget`", swarm("cluster add live mine.ini", 1))
     swarm("cluster forget old")
     assert clusters.find_cluster(None) is None and clusters.list_names() == ["live"] and Path("mine.ini").exists()
     assert "one:" in Path(swarm("cluster forget live").partition("inventory is ")[2].strip()).read_text()
@@ -75,14 +76,14 @@ def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> 
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("init 127.0.0.1:2", "For a second cluster, add --cluster NAME"),
-        ("init 127.0.0.1:1 --no-router", "Set swarm_router to false"),
-        ("init 127.0.0.1:1 --managers 3", "needs at least 3 servers"),
-        ("init --cluster ../up 127.0.0.1:1", "not a valid cluster name"),
-        ("init --cluster new", "name the servers"),
+        ("init 127.0.0.1:2", "add --cluster NAME"),
+        ("init 127.0.0.1:1 --no-router", "swarm_router to false"),
+        ("init 127.0.0.1:1 --managers 3", "3 servers"),
+        ("init --cluster ../up 127.0.0.1:1", "valid cluster name"),
+        ("init --cluster new", "swarm init root@192.0.2.11"),
         ("host add one", "already one of the managers"),
         ("host add 127.0.0.1:2", "cannot log in to 127.0.0.1:2"),
-        ("cluster use other", "there is no cluster other"),
+        ("cluster use other", "no cluster other"),
     ],
 )
 def test_a_refusal_names_its_cause_and_changes_nothing(swarm: Swarm, line: str, expected: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from tests.unit.playbooks.conftest import Fleet
@@ -78,19 +79,19 @@ def test_a_host_that_is_only_cut_off_is_not_replaced(fleet: Fleet) -> None:
     fleet.add("node1", member=True)
     fleet.add("node2", "workers", member=True, summary={"state": "down"}, inventory=own)
     done = fleet.play(*REPLACE)
-    assert done.code != 0 and "is still its old node" in done.text and not fleet.calls("swarm_recovery")
+    assert done.code != 0 and "its old node" in done.text and not fleet.calls("swarm_recovery")
 
 
 def test_a_removal_by_name_does_not_take_the_reinstalled_host(fleet: Fleet) -> None:
     reinstalled(fleet, has_joined=True)
     done = fleet.play("playbooks/remove_node.yml", "-e", "swarm_node=node2")
-    assert done.code != 0 and "its former node id-former is down" in done.text and not fleet.calls("swarm_node")
+    assert done.code != 0 and re.search(r"node id-former [^.]*down", done.text) and not fleet.calls("swarm_node")
 
 
 def test_a_reinstalled_host_does_not_join_without_a_word_about_its_former_node(fleet: Fleet) -> None:
     reinstalled(fleet, has_joined=False)
     done = fleet.play("site.yml")
-    assert done.code == 0 and "its former node id-former is still listed" in done.text, done.text
+    assert done.code == 0 and re.search(r"node id-former [^.]*listed", done.text), done.text
 
 
 def test_without_a_quorum_it_names_the_recovery(fleet: Fleet) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
 
@@ -18,12 +20,12 @@ def node(name, version="", level=0, leader=False):
 @pytest.mark.parametrize(("older", "newer"), [("0.9.0", "0.10.0"), ("0.5.0-dev0", "0.5.0"), ("", "0.5.0")])
 def test_only_the_older_agent_is_behind(older, newer):
     [problem] = agent_problems([node("a", older, 3), node("b", newer, 3, leader=True), node("c", newer, 3)])
-    assert problem.startswith("node a runs ") and f"but b runs agent {newer} (feature level 3)" in problem
+    assert problem.startswith("node a ") and re.search(rf"\bb .*{newer} .*level 3", problem)
 
 
 def test_an_old_leader_is_reported_although_it_knows_no_versions():
     [problem] = agent_problems([node("a", leader=True), node("b")])
-    assert problem.startswith("the leader runs an agent older than 0.5")
+    assert "leader" in problem and "older than 0.5" in problem
 
 
 def test_the_playbook_lists_hosts_that_are_behind_or_refused(fleet):
@@ -33,6 +35,6 @@ def test_the_playbook_lists_hosts_that_are_behind_or_refused(fleet):
     fleet.add("node2", "workers", member=True, summary={"agent": "", "feature_level": 2}, problems=[hung])
     fleet.add("node3", "workers", member=True, summary={"state": "down", "message": too_old(2, 3)})
     text = fleet.play("playbooks/status.yml").text
-    assert "node node2 runs an agent older than 0.5 (feature level 2)" in text, text
+    assert re.search(r"node node2 [^.]*older than 0\.5 [^.]*level 2", text), text
     assert "node2: its engine does not answer: restart it" in text
-    assert "node node3: the agent is too old for this cluster" in text and "All nodes are ready" not in text
+    assert re.search(r"node node3: [^.]*too old", text) and "All nodes are ready" not in text

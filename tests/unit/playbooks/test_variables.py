@@ -126,11 +126,11 @@ def test_every_option_of_the_module_is_a_cluster_setting_or_an_action() -> None:
 def test_an_unknown_key_ends_the_run_and_a_misspelt_name_is_reported(fleet: Fleet) -> None:
     fleet.add("node1", inventory={"swarm_cluster_settings": {"auto_lock": True}})
     done = fleet.play("site.yml")
-    assert done.code != 0 and "has no key auto_lock (did you mean autolock?)" in done.text, done.text
+    assert done.code != 0 and re.search(r"auto_lock [^.]* autolock\?", done.text), done.text
     assert not fleet.calls("swarm_engine")
     fleet.groups["managers"]["node1"] = {"swarm_cluster_setings": {}}
     done = fleet.play("site.yml", "--tags", "preflight")
-    assert "swarm_cluster_setings has no effect (did you mean swarm_cluster_settings?)" in done.text, done.text
+    assert re.search(r"swarm_cluster_setings [^.]* swarm_cluster_settings\?", done.text), done.text
 
 
 def test_playbooks_and_roles_use_no_variable_that_is_not_in_the_table() -> None:

@@ -5,6 +5,7 @@ import base64
 import contextlib
 import json
 import os
+import re
 import shutil
 import socket
 import sys
@@ -150,11 +151,11 @@ async def test_one_path_comes_back_with_its_owners_and_modes(site, tmp_path):
 
     for words, error in (
         (("fetch", "db", f"a/b/{ODD}", "-o", tmp_path), "exists"),
-        (("fetch", "db", "a/link/restic", "-o", "-"), "has no 'a/link/restic'"),
-        (("fetch", "db", "a/../..", "-o", "-"), "not a path inside"),
-        (("fetch", "db", "a", "-o", "-"), "not a regular file"),
-        (("fetch", "db", "typo", "--in-place"), "has no 'typo'"),
-        (("files", "db", "typo"), "has no 'typo'"),
+        (("fetch", "db", "a/link/restic", "-o", "-"), "no 'a/link/restic'"),
+        (("fetch", "db", "a/../..", "-o", "-"), r"a/\.\./\.\..* inside"),
+        (("fetch", "db", "a", "-o", "-"), "regular file"),
+        (("fetch", "db", "typo", "--in-place"), "no 'typo'"),
+        (("files", "db", "typo"), "no 'typo'"),
     ):
         with pytest.raises(ClientError, match=error):
             await site.run("volume", *words)
@@ -168,7 +169,7 @@ async def test_a_backup_whose_top_is_a_link_gives_no_file_of_the_host(site, tmp_
     with repository.opened(Access(str(tmp_path / "backups/db"), b"hunter2", b""), tmp_path) as opened:
         await Restic(opened).backup(outside, "db", replace(saved, job="other", number=saved.number + 1))
     for words in (("fetch", "db", ".", "-o", tmp_path / "fetched"), ("restore", "db", "--to", "new")):
-        with pytest.raises(ClientError, match="does not match its tags"):
+        with pytest.raises(ClientError, match=r"invalid.* tags"):
             await site.run("volume", *words)
 
 
@@ -178,7 +179,7 @@ async def test_the_backup_before_a_replacement_does_not_expire_the_wanted_one(si
     good = await site.back_up("good")
     (site.data / "file").write_text("oops")
     for term in ("latest", "today"):  # a second run would choose the first run's backup, which has "oops"
-        with pytest.raises(ClientError, match="from before the damage"):
+        with pytest.raises(ClientError, match=r"--backup.*`swarm volume backups db`"):
             await site.fetch("file", "--backup", term, "--in-place", "--replace", "--yes")
     told = (await site.fetch("file", "--backup", good.id, "--in-place", "--replace", "--yes")).out
     assert "1 replaced" in told and "is now the default" in told
@@ -196,7 +197,7 @@ async def test_the_other_copy_serves_when_the_owners_is_damaged_or_lost(site):
     assert (site.data / "file").read_text() == "rows"
     await site.hosts["host1"].lose()
     assert (await site.fetch("file", "-o", "-")).out == "rows"
-    with pytest.raises(ClientError, match="volume db is not ready"):
+    with pytest.raises(ClientError, match=r"db .*not ready"):
         await site.fetch("file", "--in-place", "--yes")
 
 
@@ -225,7 +226,7 @@ async def test_a_repository_on_s3_and_the_module(site, tmp_path_factory):
         assert [(await declare(backup="today"))["changed"] for _ in range(2)] == [True, False]
         assert (site.data / "file").read_text() == "rows"
         assert "by its id" in (await declare(replace=True))["msg"]
-        assert "path has no effect" in (await declare(state="copied", source="wal"))["msg"]
+        assert re.search(r"path .*state: copied", (await declare(state="copied", source="wal"))["msg"])
         planned = await declare(check=True, name="wal", state="copied", source="db", path=None)
         assert saved.id[:8] in planned["actions"][0] and site.bench.volume("wal").generation == 1
 
@@ -251,7 +252,7 @@ async def test_a_restore_takes_a_time_and_an_older_cluster_refuses_only_reads(si
     await site.bench.service("db", repository="cluster")
     saved = await site.back_up()
     monkeypatch.setattr(backup_reads, "read_feature_level", lambda client: V0_8 - 1)
-    with pytest.raises(ClientError, match="needs feature level 6"):
+    with pytest.raises(ClientError, match="level 6"):
         await site.run("volume", "files", "db")
     with pytest.raises(ClientError, match="nothing was changed"):
         await site.run("volume", "restore", "db", "today")

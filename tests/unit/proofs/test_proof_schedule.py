@@ -1,6 +1,7 @@
 """The leader's side of proofs: when and where they run, what they yield to, and what it stores."""
 
 import base64
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -75,7 +76,7 @@ async def test_a_failure_is_a_problem_until_a_proof_succeeds(bench):
     await in_cluster(bench)
     await bench.verify()
     await report(bench, "failed", reason="no\x1b good")
-    assert "failed its proof (restore test): no  good" in bench.proofs().problem
+    assert re.search(r"failed .*: no  good.*swarm volume verify db", bench.proofs().problem)
     await bench.wait(HOUR)
     await report(bench, "postponed", reason="no room")
     assert bench.proofs().state == "failed"
@@ -93,7 +94,7 @@ async def test_a_proof_that_never_starts_becomes_a_problem(bench):
     assert bench.proofs().problem == ""
     await bench.wait(2 * HOUR)
     assert bench.proofs().state == "overdue"
-    assert "no host can run the proof (restore test) of db" in bench.proofs().problem
+    assert re.search(r"no host .*proof .* db\b", bench.proofs().problem)
 
 
 async def test_a_new_leader_takes_the_result_only_from_the_proofs_host(bench):
@@ -115,12 +116,12 @@ async def test_data_and_secrets_go_only_where_the_service_may_run(bench):
 
 async def test_only_a_manager_proves_the_state(bench):
     await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough").decode()})
-    assert "no effect" in await bench.plan_state(verify="off", status=400)
+    assert re.search(r"verify .*no effect", await bench.plan_state(verify="off", status=400))
     await bench.plan_state(repository="/mnt/backups")
     await bench.backed_up("db")
     snapshot = replace(bench.state().last, series="cluster", dump=True)
     await bench.change(BackupState, "_state", snapshots=[snapshot], last=snapshot)
-    assert "host2: it is not a manager" in await bench.verify("_state", Node="host2", status=409)
+    assert re.search(r"host2: .*not a manager", await bench.verify("_state", Node="host2", status=409))
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     await bench.store.update(lambda tx: tx.create(HostVolumes(id="host3")))
     assert (await bench.verify("_state"))["Hostname"] == "host3"
@@ -167,7 +168,7 @@ async def test_a_restore_on_its_host_ends_a_proof_and_holds_up_the_next(bench):
 async def test_the_recovery_of_a_lost_volume_goes_first(bench):
     await in_cluster(bench)
     await bench.power("host1", "down")
-    assert "its recovery has priority" in await bench.verify(status=409)
+    assert re.search(r"db .*lost.* recovery", await bench.verify(status=409))
 
 
 async def test_frequent_backups_of_another_volume_do_not_starve_a_proof(bench):
@@ -201,17 +202,20 @@ async def test_a_result_does_not_count_for_new_data_under_the_old_name(bench):
     await report(bench, "healthy")
     await bench.change(Volume, "db", generation=2, emptied=2)
     assert (bench.proofs().state, bench.store.view().get(ProofState, "db")) == ("none", None)
-    assert "has no backup to prove" in await bench.verify(status=409)
+    assert "no backup" in await bench.verify(status=409)
 
 
 @pytest.mark.parametrize(
     ("labels", "error"),
     [
-        ({"verify": "5m"}, "from 1h to 366d"),
-        ({"verify": "weekly"}, "not a duration"),
-        ({"verify_within": "off"}, "from 1s to 12h"),
-        ({"verify_command": "true", "command": "pg_dump"}, "starts no service"),
-        ({"verify_command": "true", "verify_start": "false"}, "no effect while"),
+        ({"verify": "5m"}, r"swarm\.backup\.verify: .*1h .*366d"),
+        ({"verify": "weekly"}, r"swarm\.backup\.verify: 'weekly'"),
+        ({"verify_within": "off"}, r"swarm\.backup\.verify_within: .*1s .*12h"),
+        ({"verify_command": "true", "command": "pg_dump"}, r"swarm\.backup\.verify_command .*swarm\.backup\.command"),
+        (
+            {"verify_command": "true", "verify_start": "false"},
+            r"swarm\.backup\.verify_command .*swarm\.backup\.verify_start",
+        ),
     ],
 )
 def test_a_label_that_cannot_work_is_refused(labels, error):

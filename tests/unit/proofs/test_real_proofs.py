@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import re
 import subprocess
 
 import pytest
@@ -224,7 +225,7 @@ async def test_a_database_that_cannot_start_fails_the_proof(with_rows):
     await with_rows.save()
     outcome = await with_rows.verify()
     assert outcome.verdict == "failed"
-    assert "the service ended with exit code" in outcome.reason
+    assert "service ended" in outcome.reason and "exit code" in outcome.reason
     assert "database files are incompatible" in outcome.output
 
 
@@ -233,7 +234,7 @@ async def test_a_database_that_quietly_begins_anew_fails_the_proof(with_rows):
     await with_rows.save()
     outcome = await with_rows.verify()
     assert outcome.verdict == "failed"
-    assert "the service initialized new data" in outcome.reason
+    assert "new data" in outcome.reason
 
 
 async def test_a_check_that_needs_the_network_or_is_missing_gives_a_weaker_result(with_rows, bench):
@@ -306,7 +307,7 @@ async def test_a_proof_yields_when_room_or_memory_is_short(cluster, bench, monke
     await cluster.back_up()
     with monkeypatch.context() as patch:
         patch.setattr(headroom, "limit_of", lambda resource, room: room.total)
-        assert "of disk space, but the host has only 0 B" in (await cluster.verify()).reason
+        assert re.search(r"disk space.* 0 B", (await cluster.verify()).reason)
     started = await bench.verify()
     await cluster.until(lambda: cluster.docker("ps", "-q"))
     monkeypatch.setattr(headroom, "MEMORY_RESERVE", 1 << 50)

@@ -149,7 +149,7 @@ async def test_an_isolated_leader_steps_down_and_its_pending_write_fails(cluster
         await cluster.create(1, "lost")
     leader = await cluster.leader(not_=1)
     await cluster.create(leader.id, "kept")
-    with pytest.raises(NoLeader, match="too few managers are online"):
+    with pytest.raises(NoLeader):
         await cluster.nodes[1].barrier(timeout=0.1)
     cluster.cut.clear()
     await until(lambda: cluster.names(1) == ["kept"])
@@ -193,13 +193,13 @@ async def test_a_leader_can_remove_itself_after_handing_over(cluster):
 
 async def test_impossible_changes_are_refused(cluster):
     first = await three(cluster)
-    with pytest.raises(ChangeRefused, match="is a member already"):
+    with pytest.raises(ChangeRefused, match=r"member 2 .*already"):
         await first.members.add_learner(2, "x")
-    with pytest.raises(ChangeRefused, match="there is no member 9"):
+    with pytest.raises(ChangeRefused, match="no member 9"):
         await first.members.remove(9)
     with pytest.raises(NotLeader):
         await cluster.nodes[2].members.add_learner(4, "x")
-    with pytest.raises(ChangeRefused, match="only be handed to another voter"):
+    with pytest.raises(ChangeRefused, match=r"voter.* member 9"):
         await first.members.transfer_leadership(9)
 
 

@@ -143,7 +143,7 @@ async def test_after_a_key_rotation_the_old_key_is_not_needed(tmp_path):
     await asyncio.gather(*writes)
     await create(store, "after")
     await node.stop()
-    with pytest.raises(LogCorrupt, match="which this manager does not have"):
+    with pytest.raises(LogCorrupt, match=r"with key [\da-f]+\b"):
         await start(path, keys=[KEY])
     node, store = await start(path, keys=[OTHER_KEY])
     await leading(node)
@@ -168,7 +168,7 @@ async def test_a_key_rotation_removes_a_received_snapshot_that_was_not_installed
 
 async def test_a_second_process_on_the_same_log_is_refused(tmp_path):
     node, _ = await start(tmp_path / "raft")
-    with pytest.raises(FatalError, match="in use by another process"):
+    with pytest.raises(FatalError, match="another process"):
         await start(tmp_path / "raft")
     await node.stop()
 
@@ -177,7 +177,7 @@ async def test_the_log_of_another_member_is_refused(tmp_path):
     node, _ = await start(tmp_path / "raft", member=1)
     await leading(node)
     await node.stop()
-    with pytest.raises(FatalError, match="log of raft member 1, not of 2"):
+    with pytest.raises(FatalError, match=r"member 1\b.* 2\b"):
         await start(tmp_path / "raft", member=2)
 
 
@@ -215,7 +215,7 @@ async def test_a_snapshot_that_this_version_cannot_read_gives_a_clear_error(tmp_
         await create(store, f"s{n}")
     await until(lambda: files(path, ".snap"))
     await node.stop()
-    with pytest.raises(FatalError, match=r"cannot be loaded: unknown kind 'volume'.*join again"):
+    with pytest.raises(FatalError, match=r"snapshot .*unknown kind 'volume'.*join again"):
         await RaftNode.start(OsFiles(path), 1, [KEY], Newer(), Nowhere(), rng=random.Random(1))
 
 

@@ -48,7 +48,7 @@ def test_proposals_beyond_the_limit_are_dropped_until_others_are_committed(monke
     monkeypatch.setattr(leader, "MAX_UNCOMMITTED_BYTES", 1000)
     core = leading_alone()
     core.leading().propose(b"a" * 600)
-    with pytest.raises(ProposalDropped, match="too much data is waiting to be committed; try again"):
+    with pytest.raises(ProposalDropped, match="too much"):
         core.leading().propose(b"b" * 600)
     settle(core)
     core.leading().propose(b"b" * 600)
@@ -81,7 +81,7 @@ def test_undelivered_messages_are_bounded_and_the_newest_are_kept(monkeypatch):
 def test_members_change_one_at_a_time_and_one_voter_must_remain():
     core = leading_alone()
     for voters in ((1, 2, 3), (), (2, 3)):
-        with pytest.raises(ChangeRefused, match="one at a time, and one voter must remain"):
+        with pytest.raises(ChangeRefused, match="one voter"):
             core.leading().propose_membership(RaftMembership(tuple(RaftMember(voter, "") for voter in voters)))
 
 

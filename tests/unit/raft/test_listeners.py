@@ -1,5 +1,7 @@
 """Raft listeners can unsubscribe. Components that run only on the leader do so at every change of leader."""
 
+import re
+
 from swarm_agent.background import Listeners
 
 
@@ -22,4 +24,4 @@ def test_a_failing_listener_does_not_affect_the_others(caplog):
     listeners.add(broken)
     listeners.add(seen.append)
     listeners.notify(True)
-    assert seen == [True] and "a callback for raft leadership failed" in caplog.text
+    assert seen == [True] and re.search(r"callback .*leadership", caplog.text)

@@ -132,9 +132,7 @@ def test_damage_in_the_middle_is_refused_with_recovery_advice(disk):
     disk.write(entry(2))
     disk.write(entry(3))
     damage(disk.segments()[0], offset + 30)
-    with pytest.raises(
-        LogCorrupt, match=r"checksum differs, and an intact record follows.*join again.*restore a backup"
-    ):
+    with pytest.raises(LogCorrupt, match=r"checksum .*intact record.*join again.*backup"):
         disk.load()
 
 
@@ -143,7 +141,7 @@ def test_damage_in_a_segment_that_is_not_the_last_is_refused(disk):
         disk.write(entry(index, data=b"d" * 1000))
     first = disk.segments()[0]
     damage(first, used(first) - 10)
-    with pytest.raises(LogCorrupt, match="a later segment exists"):
+    with pytest.raises(LogCorrupt, match="later segment"):
         disk.load()
 
 
@@ -159,7 +157,7 @@ def test_a_full_disk_is_reported_with_advice(tmp_path):
     files = OsFiles(tmp_path / "raft")
     (tmp_path / "raft" / "0001.wal").symlink_to("/dev/full")
     file = files.open("0001.wal")
-    with pytest.raises(DiskFailed, match=r"could not write .*/0001\.wal: No space left on device\..*check the disk"):
+    with pytest.raises(DiskFailed, match=r"write .*/0001\.wal: No space left on device.*dmesg"):
         file.write(0, b"x")
     file.close()
     files.close()
@@ -178,7 +176,7 @@ def test_a_missing_segment_is_refused(disk):
     for index in range(1, 30):
         disk.write(entry(index, data=b"d" * 1000))
     disk.segments()[1].unlink()
-    with pytest.raises(LogCorrupt, match="the segment before it is missing"):
+    with pytest.raises(LogCorrupt, match=r"segment .*missing"):
         disk.load()
 
 
@@ -196,13 +194,13 @@ def test_a_record_moved_to_another_place_is_refused(disk):
     middle = used(disk.segments()[0])
     record = disk.segments()[0].read_bytes()[start:middle]
     damage(disk.segments()[0], middle, record)
-    with pytest.raises(LogCorrupt, match="moved or forged"):
+    with pytest.raises(LogCorrupt, match="authentication"):
         disk.load()
 
 
 def test_a_wrong_key_is_reported_and_several_keys_may_be_given(disk):
     disk.write(entry(1))
-    with pytest.raises(LogCorrupt, match="which this manager does not have"):
+    with pytest.raises(LogCorrupt, match=r"with key [\da-f]+\b"):
         disk.load(keys=[OTHER])
     assert disk.load(keys=[OTHER, KEY]).entries == [entry(1)]
 
@@ -227,7 +225,7 @@ def test_a_snapshot_beyond_the_log_replaces_it_and_the_log_continues_after_it(di
 def test_a_log_that_lacks_its_snapshot_is_refused(disk):
     disk.write(snapshot=SnapshotMeta(10, 1))
     disk.write(entry(11))
-    with pytest.raises(LogCorrupt, match="begins after entry 10, and no snapshot"):
+    with pytest.raises(LogCorrupt, match=r"entry 10\b.*no snapshot"):
         disk.load()
 
 
@@ -256,7 +254,7 @@ def test_a_snapshot_without_its_last_records_is_refused(disk, records):
     for _ in range(records):
         end += record_size(data[end : end + HEAD])
     path.write_bytes(data[:end])
-    with pytest.raises(LogCorrupt, match="the file is truncated"):
+    with pytest.raises(LogCorrupt, match=r"\btruncated\b"):
         disk.load()
 
 

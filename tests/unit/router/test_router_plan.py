@@ -61,7 +61,7 @@ def test_an_open_route_avoids_an_old_task_whose_port_is_guarded_now():
 def test_several_ports_are_a_problem_and_no_guess():
     found = planned(replace(ROW, exposed=(3000, 9229)))
     assert found.servers == {"shop": ()}
-    assert "(3000, 9229); choose one with the label swarm.http.port" in found.problems["shop"]
+    assert "(3000, 9229)" in found.problems["shop"] and "swarm.http.port" in found.problems["shop"]
 
 
 def test_a_tasks_own_network_wins_over_ingress_because_it_may_be_encrypted():

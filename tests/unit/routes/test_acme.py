@@ -7,6 +7,7 @@ import base64
 import contextlib
 import json
 import logging
+import re
 import ssl
 from collections import Counter
 
@@ -232,7 +233,7 @@ async def test_a_ca_that_is_down_is_retried_ever_more_slowly_also_by_the_next_le
     first = await failure(cluster)
     route = cluster.route(SHOP)
     assert (route.state, route.certificate.state) == ("failing", "failed")
-    assert f"cannot reach the CA at 127.0.0.1:{ca.port}: Connection refused; next attempt at" in route.problems[0]
+    assert re.search(rf"127\.0\.0\.1:{ca.port}: Connection refused.*next attempt", route.problems[0])
 
     cluster.jump_to(first.retry_at)
     second = await failure(cluster, 2)
@@ -291,16 +292,16 @@ async def test_a_name_with_wrong_dns_is_explained_and_never_reaches_the_ca(clust
     del cluster.dns[SHOP]
     await cluster.service("shop", host=SHOP)
     for addresses, reason in (
-        (None, "has no address in DNS"),
-        (["127.0.0.8"], "points to 127.0.0.8, which is not a host of this cluster, and its port 80 does not answer"),
-        ([ROUTER, "127.0.0.7"], "points to 127.0.0.7, which is not a host of this cluster, and another web server"),
+        (None, "no address"),
+        (["127.0.0.8"], r"127\.0\.0\.8\b.*not a host.*port 80 .*not answer"),
+        ([ROUTER, "127.0.0.7"], r"127\.0\.0\.7\b.*not a host.*another web server"),
     ):
         if addresses:
             cluster.dns[SHOP] = addresses
             cluster.jump_to(cluster.now() + 2 * MINUTE)
         await until(lambda: reason in cluster.record(SHOP).misdirected)  # noqa: B023
         await cluster.settle()
-        assert f"{SHOP} {reason}" in await cluster.ctl("explain", "shop")
+        assert re.search(f"{SHOP} .*{reason}", await cluster.ctl("explain", "shop"))
         assert f"{SHOP} {reason}" in await cluster.ctl("route", "ls")
     await other.cleanup()
     assert not ca.requests and "other.test" not in cluster.lookups
@@ -319,10 +320,10 @@ async def test_a_failed_validation_shows_the_cas_reason_and_renew_ends_the_wait(
     ca.own_dns[SHOP] = ["127.0.0.8"]  # like a firewall that lets only the leader in
     await cluster.service("shop", host=SHOP)
     assert (await failure(cluster)).order is None
-    with pytest.raises(ClientError, match=r"the CA could not validate the name: .*connection refused"):
+    with pytest.raises(ClientError, match=r"validate .*connection refused"):
         await cluster.ctl("route", "renew", SHOP)
     ca.own_dns.clear()
-    assert "has a new certificate from Pebble Intermediate" in await cluster.ctl("route", "renew", SHOP)
+    assert re.search(r"new certificate .*Pebble Intermediate", await cluster.ctl("route", "renew", SHOP))
     assert ca.requests[ORDER] == 3
 
 
@@ -367,13 +368,15 @@ async def test_wrong_settings_are_explained_and_their_repair_ends_the_wait(clust
     ca = await other_ca(externalAccountBindingRequired=True, externalAccountMACKeys={"kid-1": BINDING})
     await cluster.set({"acme.ca": ""})
     await cluster.service("shop", host=SHOP)
-    await until(lambda: "for a private CA, set swarm.http.acme.ca" in cluster.route(SHOP).certificate.error)
+    await until(lambda: "swarm.http.acme.ca" in cluster.route(SHOP).certificate.error)
     await cluster.set({"acme.ca": ca.roots})
-    await until(lambda: "requires an account binding" in cluster.route(SHOP).certificate.error)
+    await until(lambda: "set swarm.http.acme.eab_id" in cluster.route(SHOP).certificate.error)
     await cluster.secret("eab", f"{BINDING}\n")
     await cluster.set({"acme.eab_id": "kid-1", "acme.eab_secret": "eab"})
     await cluster.new_certificate(SHOP)
-    assert "in use by the cluster" in (await cluster.door.call("DELETE", "/secrets/eab"))[1]["message"]
+    assert re.search(
+        r"in use .*swarm\.http\.acme\.eab_secret", (await cluster.door.call("DELETE", "/secrets/eab"))[1]["message"]
+    )
 
     await cluster.set({"acme.contact": "new@example.com"})
     await cluster.ctl("route", "renew", SHOP)
@@ -388,7 +391,7 @@ async def test_many_names_share_one_account_and_wait_for_its_quota(cluster, ca, 
     await until(lambda: len(cluster.table.certificates) == 3)
     await cluster.settle()
     assert (ca.requests[ACCOUNT], ca.requests[ORDER]) == (1, 3)
-    assert sum("close to the CA's limit" in route.certificate.error for route in cluster.listed().routes) == 2
+    assert sum("CA's limit" in route.certificate.error for route in cluster.listed().routes) == 2
     cluster.jump_to(cluster.now() + 3 * HOUR)
     await until(lambda: len(cluster.table.certificates) == 5)
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+import re
 import subprocess
 import sys
 
@@ -76,13 +77,13 @@ async def test_a_wildcard_and_its_private_domain_get_certificates_and_the_token_
         assert await outcome(cluster, name) == ""
         handshake(cluster.served(name), ca.root, asked, tmp_path)
         await until(lambda name=name: cluster.route(name).state == "ready")
-    assert "has no address in DNS" in cluster.route("example.com").warnings[0]
+    assert "no address" in cluster.route("example.com").warnings[0]
     assert "has a new certificate" in await cluster.ctl("route", "renew", WILDCARD)
     await tidy(cluster)
     assert zones.texts(RECORD) == ["somebody-else"]
     shown = [await cluster.door.call("GET", path) for path in ("/swarm", "/secrets", "/swarm-agent/v1/routes")]
     assert KEY not in repr([shown, caplog.text, cluster.table])
-    assert "in use by the cluster" in (await cluster.door.call("DELETE", "/secrets/dns"))[1]["message"]
+    assert re.search(r"'dns'.* in use .*cluster", (await cluster.door.call("DELETE", "/secrets/dns"))[1]["message"])
 
 
 async def test_other_names_keep_using_http(cluster, ca, zones):
@@ -107,7 +108,7 @@ async def test_a_server_that_lags_is_named_but_the_ca_decides(cluster, ca, zones
         ca.server.texts = late.texts
         await cluster.service("shop", host="*.example.org")
         error = await outcome(cluster, "*.example.org")
-        assert error.startswith("late.example.org did not have _acme-challenge.example.org within 1s")
+        assert re.search(r"^late\.example\.org .*_acme-challenge\.example\.org .*\b1s", error)
         ca.server.texts = zones.texts
         await cluster.ctl("route", "renew", "*.example.org")
     await tidy(cluster)
@@ -131,7 +132,7 @@ async def test_the_next_leader_removes_the_record_of_a_lost_one(cluster, ca, zon
 
 async def test_wrong_options_are_explained_before_the_ca_validates_and_their_repair_ends_the_wait(cluster, ca, zones):
     for name, options, reason in (
-        ("typo", zones.options.replace("ddns_server", "server"), "unknown option; use auth_token, ddns_server or ttl"),
+        ("typo", zones.options.replace("ddns_server", "server"), "auth_token, ddns_server or ttl"),
         ("key", zones.options.replace(KEY, KEY.swapcase()), f"cannot create {RECORD} in zone example.com: PeerBad"),
     ):
         await cluster.secret(name, options)
@@ -146,7 +147,7 @@ async def test_wrong_options_are_explained_before_the_ca_validates_and_their_rep
 
 async def test_a_circle_of_aliases_is_explained(cluster, zones):
     await cluster.service("shop", host="*.circle.example.com")
-    assert "form a loop" in await outcome(cluster, "*.circle.example.com")
+    assert re.search(r"CNAME .*loop", await outcome(cluster, "*.circle.example.com"))
 
 
 async def test_a_providers_error_does_not_show_the_token_and_its_silence_ends(cluster, zones, monkeypatch):
@@ -164,7 +165,7 @@ async def test_a_providers_error_does_not_show_the_token_and_its_silence_ends(cl
     monkeypatch.setattr(dns_proofs, "TIMEOUT", 3)
     await cluster.secret("slow", f"auth_token=slow\npdns_server=http://127.0.0.1:{port}")
     await cluster.set({"acme.dns_secret": "slow"})
-    await until(lambda: "no answer within 3 s" in cluster.record(WILDCARD).error, 120)
+    await until(lambda: re.search(r"no answer .* 3 s", cluster.record(WILDCARD).error), 120)
     await provider.cleanup()
 
 
@@ -176,14 +177,14 @@ async def test_wrong_settings_are_refused_at_once(cluster):
         await cluster.set(good)
     await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for setting, value, reason in (
-        ("secret", "", "needs both"),
-        ("secret", "precious", "no secret of that name"),
-        ("secret", "precious/token", "not the name of a secret"),
-        ("secret", "bare", "line 1 is not OPTION=VALUE"),
-        ("provider", "route53", "no provider route53; use one of .* cloudflare,"),
+        ("secret", "", r"DNS-01 .*both"),
+        ("secret", "precious", "no secret"),
+        ("secret", "precious/token", r"name .*secret"),
+        ("secret", "bare", r"line 1 .*OPTION=VALUE"),
+        ("provider", "route53", r"route53.* cloudflare,"),
         ("domains", "*.example.com", "without \\*"),
-        ("resolvers", "dns.test", "not an IP address"),
-        ("wait", "3h", "the limit is 2h"),
+        ("resolvers", "dns.test", r"dns\.test.* IP address"),
+        ("wait", "3h", r"limit .*2h"),
     ):
         with pytest.raises(ClientError, match=reason) as refused:
             await cluster.set(good | {f"acme.dns_{setting}": value})

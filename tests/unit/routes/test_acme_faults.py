@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 import ssl
 
 import pytest
@@ -250,7 +251,7 @@ async def test_a_deactivated_account_is_replaced(cluster, ca, tmp_path):
     client.close()
     cluster.jump_to(cluster.record(SHOP).renew_at)
     record = await failure(cluster)
-    assert "the CA has closed the account" in record.error
+    assert "closed" in record.error and "account" in record.error
     cluster.jump_to(record.retry_at)
     handshake(await cluster.new_certificate(SHOP, first), ca.root, SHOP, tmp_path)
     assert cluster.table.thumbprint != old.thumbprint
@@ -313,7 +314,7 @@ async def test_a_check_that_fails_stops_neither_advice_nor_renewal(cluster, ca):
     await cluster.new_certificate(SHOP, first)
     await cluster.settle()
     route = cluster.route(SHOP)
-    assert route.state == "ready" and "the CA has reached the name nevertheless" in route.warnings[0]
+    assert route.state == "ready" and re.search(r"CA .*reached .*name", route.warnings[0])
 
 
 async def test_renew_overrules_the_check_for_a_first_certificate(cluster, ca):

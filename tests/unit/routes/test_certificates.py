@@ -1,6 +1,7 @@
 """The local CA, users' own certificates, and the schedule of orders."""
 
 import io
+import re
 import ssl
 
 import pytest
@@ -50,7 +51,7 @@ async def test_the_local_ca_cannot_vouch_for_a_public_name(cluster, tmp_path):
 async def test_a_local_certificate_is_renewed_in_time_and_on_request(cluster):
     await cluster.service("shop", host="a.test")
     first = await cluster.new_certificate("a.test")
-    assert "a.test has a new certificate from Swarm local CA" in await cluster.ctl("route", "renew", "a.test")
+    assert re.search(r"a\.test .*new certificate .*Swarm local CA", await cluster.ctl("route", "renew", "a.test"))
     second = cluster.served("a.test")
     assert second.private_key != first.private_key
     cluster.jump_to(cluster.now() + 59 * DAY)
@@ -72,7 +73,7 @@ async def test_a_local_certificate_from_a_clock_that_was_ahead_is_replaced(clust
 async def test_without_the_local_ca_reserved_names_go_to_the_directory(cluster):
     await cluster.set({"local_ca": "off"})
     await cluster.service("shop", host="a.internal")
-    await until(lambda: "cannot reach the CA at 127.0.0.1" in cluster.route("a.internal").certificate.error)
+    await until(lambda: re.search(r"reach .*127\.0\.0\.1", cluster.route("a.internal").certificate.error))
 
 
 async def test_a_backup_holds_certificates_and_keys_but_not_in_clear(cluster):
@@ -95,7 +96,7 @@ async def test_an_own_certificate_serves_wildcards_and_is_replaced_by_a_label(cl
     assert (first.names, first.chain) == (("*.example.com", SHOP), cert + issuer)
     assert (cluster.route(SHOP).state, cluster.route(SHOP).certificate.source) == ("ready", "secret")
     assert "in use by the following service: shop" in (await cluster.door.call("DELETE", "/secrets/all"))[1]["message"]
-    with pytest.raises(ClientError, match="has its own certificate"):
+    with pytest.raises(ClientError, match=rf"{SHOP} .*own .*swarm\.http\.certificate"):
         await cluster.ctl("route", "renew", SHOP)
 
     cert, key = self_signed(SHOP, key=rsa.generate_private_key(65537, 2048), days=10)
@@ -129,14 +130,14 @@ async def test_services_that_share_a_name_share_the_certificate_that_lasts_longe
 @pytest.mark.parametrize(
     ("make", "text"),
     [
-        (lambda: self_signed(SHOP)[0], "one private key in PEM format, but there are 0"),
-        (lambda: self_signed(SHOP)[1], "no readable certificate"),
-        (lambda: self_signed(SHOP)[0] + self_signed(SHOP)[1], "belongs to none of the certificates"),
-        (lambda: "".join(self_signed("*.shop.example.com", "example.com")), f"not valid for {SHOP}, but for"),
-        (lambda: "".join(self_signed(SHOP, start=-9, days=-1)), "is valid only from"),
-        (lambda: "".join(self_signed(SHOP, start=1)), "is valid only from"),
-        (lambda: "".join(self_signed(SHOP, key=rsa.generate_private_key(65537, 1024))), "at least 2048 bits"),
-        (lambda: "".join(self_signed(SHOP, *(f"n{n}.example.com" for n in range(900)))), "but the limit is 15,360"),
+        (lambda: self_signed(SHOP)[0], r"private key .* 0\b"),
+        (lambda: self_signed(SHOP)[1], "no readable"),
+        (lambda: self_signed(SHOP)[0] + self_signed(SHOP)[1], r"private key .*none"),
+        (lambda: "".join(self_signed("*.shop.example.com", "example.com")), rf"{SHOP}.*'\*\.shop\.example\.com"),
+        (lambda: "".join(self_signed(SHOP, start=-9, days=-1)), r"valid .*\dZ .*\dZ"),
+        (lambda: "".join(self_signed(SHOP, start=1)), r"valid .*\dZ .*\dZ"),
+        (lambda: "".join(self_signed(SHOP, key=rsa.generate_private_key(65537, 1024))), "2048 bits"),
+        (lambda: "".join(self_signed(SHOP, *(f"n{n}.example.com" for n in range(900)))), r"limit .*15,360"),
         (
             lambda: "".join(self_signed(SHOP)).replace("KEY-----\n", "KEY-----\nProc-Type: 4,ENCRYPTED\n", 1),
             "passphrase",
@@ -146,7 +147,7 @@ async def test_services_that_share_a_name_share_the_certificate_that_lasts_longe
 async def test_an_unusable_certificate_is_refused(cluster, make, text):
     await cluster.secret("tls", make())
     status, answer = await cluster.declare("shop", {"host": SHOP, "certificate": "tls"})
-    assert status == 400 and text in answer["message"]
+    assert status == 400 and re.search(text, answer["message"])
 
 
 async def test_the_end_of_an_own_certificate_is_announced(cluster):
@@ -155,7 +156,7 @@ async def test_the_end_of_an_own_certificate_is_announced(cluster):
     await cluster.new_certificate(SHOP)
     assert cluster.route(SHOP).warnings == []
     cluster.jump_to(cluster.now() + 80 * DAY)
-    assert "expires in 9 days" in cluster.route(SHOP).warnings[0]
+    assert re.search(r"expires .* 9 days", cluster.route(SHOP).warnings[0])
     cluster.jump_to(cluster.now() + 10 * DAY)
     assert (cluster.route(SHOP).state, cluster.route(SHOP).certificate.state) == ("failing", "expired")
 
@@ -165,7 +166,7 @@ async def test_a_rollback_to_a_removed_secret_keeps_the_certificate_and_says_so(
     await cluster.service("shop", host=SHOP, certificate="tls")
     served = await cluster.new_certificate(SHOP)
     await cluster.store.update(lambda tx: tx.delete(Secret, tx.by_name(Secret, "tls").id))
-    await until(lambda: "there is no secret tls" in "".join(cluster.route(SHOP).warnings))
+    await until(lambda: "no secret tls" in "".join(cluster.route(SHOP).warnings))
     assert cluster.served(SHOP) == served
 
 

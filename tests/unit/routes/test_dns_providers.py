@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import re
 from urllib.parse import urlsplit
 
 import pytest
@@ -107,30 +108,30 @@ async def test_a_zone_id_takes_only_the_names_of_its_zone(api, zone, is_inside):
     api.answers[CLOUDFLARE_RECORDS] = 200, {"success": True, "result": {"id": "r1"}}
     error = await api.step("create", "cloudflare", zone, f"_acme-challenge.{zone}", zone_id="z1")
     assert (CLOUDFLARE_RECORDS in api.asked) == is_inside
-    assert error == "" if is_inside else "zone_id selects only the zone example.com" in error
+    assert error == "" if is_inside else re.search(r"zone_id .*zone example\.com", error)
 
 
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
-        ({"ddns_server": "localhost"}, "ddns_server must be an IP address without a port"),
-        ({"ddns_server": "127.0.0.1:53"}, "ddns_server must be an IP address without a port"),
-        ({}, "ddns_server must be an IP address without a port"),
-        ({"ddns_server": "127.0.0.1", "auth_token": TOKEN}, "auth_token must be ALGORITHM:KEY_NAME:KEY"),
-        ({"ddns_server": "127.0.0.1", "auth_token": "hmac-sha256:name:a"}, "auth_token must be ALGORITHM:KEY_NAME:KEY"),
+        ({"ddns_server": "localhost"}, r"ddns_server .*IP address"),
+        ({"ddns_server": "127.0.0.1:53"}, r"ddns_server .*IP address"),
+        ({}, r"ddns_server .*IP address"),
+        ({"ddns_server": "127.0.0.1", "auth_token": TOKEN}, r"auth_token .*ALGORITHM:KEY_NAME:KEY"),
+        ({"ddns_server": "127.0.0.1", "auth_token": "hmac-sha256:name:a"}, r"auth_token .*ALGORITHM:KEY_NAME:KEY"),
     ],
 )
 async def test_a_malformed_option_of_ddns_is_named(api, options, reason):
-    assert reason in await api.step("create", "ddns", **{"auth_token": "hmac-sha256:name:a2V5"} | options)
+    assert re.search(reason, await api.step("create", "ddns", **{"auth_token": "hmac-sha256:name:a2V5"} | options))
 
 
 async def test_an_address_that_is_no_api_is_explained(api):
-    assert "must begin with https:// or http://" in await api.step("create", "powerdns", pdns_server="localhost:8081")
+    assert re.search(r"URL .*https:// .*http://", await api.step("create", "powerdns", pdns_server="localhost:8081"))
     api.answers["GET /api/v1/servers/localhost/zones/example.com."] = 200, "<html>Sign in</html>"
-    assert "is not JSON; check the API's URL" in await api.step("create", "powerdns", pdns_server="http://localhost")
+    assert re.search(r"not JSON.* URL", await api.step("create", "powerdns", pdns_server="http://localhost"))
 
 
 @pytest.mark.parametrize("line", ["auth_token=", "auth_token = # later", 'auth_token=""', "auth_token=''"])
 def test_an_empty_option_is_refused_as_such(line):
-    with pytest.raises(ValueError, match="line 1 has no value"):
+    with pytest.raises(ValueError, match=r"line 1 .*no value"):
         read_options(line)

@@ -54,39 +54,39 @@ async def test_labels_and_settings_reach_the_routers_and_no_other_node(cluster):
 @pytest.mark.parametrize(
     ("labels", "text"),
     [
-        ({"host": ""}, "'' is not a DNS name"),
-        ({"host": "https://shop.test"}, "without scheme, port or path"),
-        ({"host": "a.test b.test"}, "separate names with commas"),
-        ({"host": "a.test\n"}, "is not a DNS name"),
-        ({"host": "a.test;show env"}, "is not a DNS name"),
-        ({"host": "a.*.test"}, "is not a DNS name"),
-        ({"host": "192.0.2.1"}, "is not a DNS name"),
-        ({"host": "a" * 64 + ".test"}, "is not a DNS name"),
+        ({"host": ""}, r"host: ''.* DNS name"),
+        ({"host": "https://shop.test"}, r"'https://shop\.test'.* scheme"),
+        ({"host": "a.test b.test"}, r"'a\.test b\.test'.* commas"),
+        ({"host": "a.test\n"}, r"host: .*DNS name"),
+        ({"host": "a.test;show env"}, r"host: .*DNS name"),
+        ({"host": "a.*.test"}, r"host: .*DNS name"),
+        ({"host": "192.0.2.1"}, r"host: .*DNS name"),
+        ({"host": "a" * 64 + ".test"}, r"host: .*DNS name"),
         ({"host": "bücher.test"}, "xn-- form"),
-        ({"host": ",".join(f"n{n}.test" for n in range(101))}, "101 names, but the limit is 100"),
-        ({"host": "*.example.com"}, "no certificate for a wildcard"),
-        ({"host": "*.test"}, "one more label"),
-        ({"host": "a.test", "path": "api"}, "is not a path prefix"),
-        ({"host": "a.test", "path": "/a b"}, "is not a path prefix"),
-        ({"host": "a.test", "path": "/a/../b"}, "is not a path prefix"),
-        ({"host": "a.test", "path": "/.well-known/acme-challenge"}, "the routers answer"),
-        ({"host": "a.test", "port": "65536"}, "is not a port"),
-        ({"host": "a.test", "protocol": "tcp"}, "is not one of http, h2c, grpc"),
-        ({"host": "a.test", "certificate": "nothing"}, "there is no secret nothing"),
-        ({"port": "80"}, "has no effect without swarm.http.host"),
-        ({"hosts": "a.test"}, "label swarm.http.hosts is not known; did you mean swarm.http.host?"),
+        ({"host": ",".join(f"n{n}.test" for n in range(101))}, r"101 names.* 100\b"),
+        ({"host": "*.example.com"}, r"HTTP-01 .*\*\.example\.com"),
+        ({"host": "*.test"}, r"\*\.test.* \*\.shop\.test"),
+        ({"host": "a.test", "path": "api"}, "path: 'api'"),
+        ({"host": "a.test", "path": "/a b"}, "path: '/a b'"),
+        ({"host": "a.test", "path": "/a/../b"}, r"path: '/a/\.\./b'"),
+        ({"host": "a.test", "path": "/.well-known/acme-challenge"}, r"routers .*/\.well-known/acme-challenge"),
+        ({"host": "a.test", "port": "65536"}, "port: '65536'"),
+        ({"host": "a.test", "protocol": "tcp"}, r"'tcp'.* http, h2c, grpc"),
+        ({"host": "a.test", "certificate": "nothing"}, "no secret nothing"),
+        ({"port": "80"}, r"swarm\.http\.port .*swarm\.http\.host"),
+        ({"hosts": "a.test"}, r"swarm\.http\.hosts .*swarm\.http\.host\?"),
     ],
 )
 async def test_a_bad_label_is_refused(cluster, labels, text):
     status, answer = await cluster.declare("shop", labels)
-    assert status == 400 and text in answer["message"]
+    assert status == 400 and re.search(text, answer["message"])
     assert not cluster.store.view().all(Service)
 
 
 @pytest.mark.parametrize(
     ("spec", "text"),
     [
-        ({"Mode": {"ReplicatedJob": {}}}, "a job cannot get requests"),
+        ({"Mode": {"ReplicatedJob": {}}}, "mode replicated"),
         ({"TaskTemplate": {"ContainerSpec": {"Image": "web"}, "Networks": [{"Target": "host"}]}}, "on network host"),
         (
             {"Labels": {}, "TaskTemplate": {"ContainerSpec": {"Image": "web", "Labels": {routes.HOST: "a.test"}}}},
@@ -117,7 +117,9 @@ def test_names_and_paths_that_are_accepted_hold_only_harmless_characters(host, p
 
 
 def test_a_name_without_a_domain_needs_a_private_ca():
-    assert "no public CA signs shop" in router_settings.needs_own_certificate("shop", router_settings.RouterSettings())
+    assert re.search(
+        r"public CA .*shop\.internal", router_settings.needs_own_certificate("shop", router_settings.RouterSettings())
+    )
     assert not router_settings.needs_own_certificate(
         "shop", router_settings.RouterSettings(directory="https://ca.internal/dir")
     )
@@ -129,13 +131,15 @@ async def test_two_services_cannot_claim_one_name_and_path(cluster):
     await cluster.service("api", host="b.test", path="/api")
     for name, labels in (("blog", {"host": "B.test", "path": "/"}), ("api", {"host": "b.test"})):
         status, answer = await cluster.declare(name, labels)
-        assert status == 409 and "service shop already serves b.test" in answer["message"]
+        assert status == 409 and "service shop" in answer["message"] and "b.test" in answer["message"]
 
     await cluster.service("shop", host="a.test")
     await cluster.service("blog", host="b.test")
     _, shop = await cluster.door.call("GET", "/services/shop")
     path = f"/services/shop/update?version={shop['Version']['Index']}&rollback=previous"
-    assert "service blog already serves" in (await cluster.door.call("POST", path, shop["Spec"]))[1]["message"]
+    assert re.search(
+        r"service blog .*swarm\.http\.path", (await cluster.door.call("POST", path, shop["Spec"]))[1]["message"]
+    )
 
 
 async def test_an_automatic_rollback_takes_no_name_from_another_service(cluster):
@@ -144,7 +148,7 @@ async def test_an_automatic_rollback_takes_no_name_from_another_service(cluster)
     await cluster.service("blog", host="a.test")
     await store_labels(cluster, "old", {routes.HOST: "a.test"}, update_status=UpdateStatus(state="rollback_completed"))
     assert targets(cluster) == [("a.test", "blog")]
-    assert "service blog also has a.test, and gets its requests" in await cluster.ctl("explain", "old")
+    assert re.search(r"service blog .*a\.test.* requests", await cluster.ctl("explain", "old"))
     await cluster.service("blog", host="a.test")
 
 
@@ -152,16 +156,16 @@ async def test_labels_that_an_older_release_stored_do_not_block_updates(cluster)
     await cluster.service("shop")
     await store_labels(cluster, "shop", {"swarm.http.colour": "red"})
     await cluster.service("shop", colour="red")
-    assert "has no route: label swarm.http.colour is not known" in await cluster.ctl("explain", "shop")
+    assert re.search(r"no route: .*swarm\.http\.colour", await cluster.ctl("explain", "shop"))
 
 
 async def test_a_label_without_a_router_gives_a_warning(cluster):
     for _ in ("create", "update"):
         (warning,) = (await cluster.declare("shop", {"host": "a.test"}))[1]["Warnings"]
-        assert warning.startswith("a.test is not served, because no host runs a router: set swarm_router: true")
-    assert "no host runs a router" in await cluster.ctl("route", "ls")
+        assert "a.test" in warning and "swarm_router: true" in warning
+    assert "swarm_router: true" in await cluster.ctl("route", "ls")
     for words in (("ca",), ("renew", "a.test")):
-        with pytest.raises(ClientError, match="no host runs a router"):
+        with pytest.raises(ClientError, match="swarm_router: true"):
             await cluster.ctl("route", *words)
     await cluster.add_router()
     assert (await cluster.declare("shop", {"host": "a.test"}))[1]["Warnings"] is None
@@ -169,9 +173,9 @@ async def test_a_label_without_a_router_gives_a_warning(cluster):
 
 async def test_all_labels_need_the_feature_level(cluster):
     await cluster.store.update(lambda tx: tx.delete(FeatureLevel, FeatureLevel.ID))
-    assert "needs feature level 3" in (await cluster.declare("shop", {"host": "a.test"}))[1]["message"]
-    assert "needs feature level 3" in (await cluster.label_node({routes.ROUTER: "true"}))[1]["message"]
-    with pytest.raises(ClientError, match="needs feature level 3"):
+    assert "level 3" in (await cluster.declare("shop", {"host": "a.test"}))[1]["message"]
+    assert "level 3" in (await cluster.label_node({routes.ROUTER: "true"}))[1]["message"]
+    with pytest.raises(ClientError, match="level 3"):
         await cluster.set({"access_log": "on"})
 
     def label(tx):  # as under an older leader; older managers would stop at the keys' kind
@@ -186,26 +190,26 @@ async def test_all_labels_need_the_feature_level(cluster):
 async def test_the_number_of_routes_is_limited(cluster, monkeypatch):
     monkeypatch.setattr(limits, "ROUTES", limits.Limit("routes", 2))
     await cluster.service("shop", host="a.test,b.test")
-    assert "routes: 3, but the limit is 2" in (await cluster.declare("blog", {"host": "c.test"}))[1]["message"]
+    assert re.search(r"routes: 3\b.*limit .*\b2\b", (await cluster.declare("blog", {"host": "c.test"}))[1]["message"])
     await cluster.service("shop", host="a.test,c.test")
 
 
 @pytest.mark.parametrize(
     ("settings", "text"),
     [
-        ({"acme.directory": "http://127.0.0.1/dir"}, "is not an https:// address"),
-        ({"acme.ca": "/etc/ca.pem"}, "must be certificates as PEM text"),
-        ({"acme.ca": "-----BEGIN CERTIFICATE-----"}, "cannot be read"),
-        ({"acme.ca": "@/no/such/file"}, "cannot read /no/such/file"),
-        ({"acme.contact": "ops"}, "is not a mail address"),
-        ({"acme.eab_id": "kid"}, "needs both"),
-        ({"acme.eab_id": "kid", "acme.eab_secret": "nothing"}, "there is no secret of that name"),
-        ({"trusted_proxies": "fe80::1%a b"}, "is not an IP address or network"),
-        ({"trusted_proxies": "10.0.0.1/24"}, "write 10.0.0.0/24 for the network"),
-        ({"proxy_protocol": "on"}, "has no effect without"),
-        ({"access_log": "yes"}, "is not one of on, off"),
-        ({"acces_log": "on"}, "did you mean swarm.http.access_log"),
-        ({"acces_log": ""}, "there is no setting acces_log"),
+        ({"acme.directory": "http://127.0.0.1/dir"}, r"acme\.directory: .*https://"),
+        ({"acme.ca": "/etc/ca.pem"}, r"acme\.ca: .*PEM text"),
+        ({"acme.ca": "-----BEGIN CERTIFICATE-----"}, r"acme\.ca.* read"),
+        ({"acme.ca": "@/no/such/file"}, "/no/such/file: No such file"),
+        ({"acme.contact": "ops"}, r"acme\.contact: 'ops'"),
+        ({"acme.eab_id": "kid"}, r"acme\.eab_id .*acme\.eab_secret"),
+        ({"acme.eab_id": "kid", "acme.eab_secret": "nothing"}, r"acme\.eab_secret: .*no secret"),
+        ({"trusted_proxies": "fe80::1%a b"}, "trusted_proxies: 'fe80::1%a b'"),
+        ({"trusted_proxies": "10.0.0.1/24"}, r"10\.0\.0\.1/24.* 10\.0\.0\.0/24"),
+        ({"proxy_protocol": "on"}, r"proxy_protocol .*trusted_proxies"),
+        ({"access_log": "yes"}, r"access_log: 'yes'.* on, off"),
+        ({"acces_log": "on"}, r"acces_log .*swarm\.http\.access_log\?"),
+        ({"acces_log": ""}, "no setting acces_log"),
     ],
 )
 async def test_a_bad_setting_is_refused(cluster, settings, text):
@@ -216,4 +220,4 @@ async def test_a_bad_setting_is_refused(cluster, settings, text):
 
 
 async def test_a_bad_node_label_is_refused(cluster):
-    assert "'yes' is not one of true, false" in (await cluster.label_node({routes.ROUTER: "yes"}))[1]["message"]
+    assert re.search(r"'yes'.* true, false", (await cluster.label_node({routes.ROUTER: "yes"}))[1]["message"])

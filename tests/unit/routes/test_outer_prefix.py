@@ -1,5 +1,7 @@
 """A further route below a stripped route strips the same prefix."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -50,7 +52,7 @@ def test_warnings_follow_the_path_that_the_task_gets():
     assert ways(inner_routes, f"{APP} {MIDDLE}.allow=10.0.0.1") == ["a.test/app/admin a.test/app/admin/x allow"]
     closed = parse_labels(f"{APP} routes.b.path=/admin routes.b.allow=10.0.0.1")
     (warning,) = guard_cover.warnings(read_routing(closed))
-    assert warning.startswith("the guards of a.test/admin also apply to a.test/app/admin/x,")
+    assert re.search(r"guards .*a\.test/admin .* a\.test/app/admin/x,", warning)
     assert guard_cover.warnings(read_routing(parse_labels(f"{APP} allow=10.0.0.1 routes.in.allow=none"))) == []
 
 
@@ -58,7 +60,7 @@ async def test_below_level_6_the_table_is_that_of_release_0_7(cluster):
     await add_router(cluster, level=V0_7)
     labels = parse_labels(f"{GUARDED} routes.plain.path=/app/plain")
     warnings = (await cluster.declare("shop", labels))[1]["Warnings"]
-    assert "a.test/app/admin/x passes the whole path to the tasks until all hosts are upgraded" in warnings[0]
+    assert re.search(r"a\.test/app/admin/x .*upgraded.*strip_path", warnings[0])
     routes = msgspec.to_builtins(route_table(cluster.store.view()).routes)
     assert [route.get("Rules") for route in routes] == [{"StripPath": True}, {"Allow": ("10.0.0.1/32",)}, None]
 

@@ -1,5 +1,7 @@
 """The labels for further routes, guards, redirects and own proxies: what is refused, and what the routers get."""
 
+import re
+
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -49,31 +51,31 @@ def test_a_further_route_inherits_guards_and_headers_but_not_what_concerns_the_p
 @pytest.mark.parametrize(
     ("labels", "text"),
     [
-        ({"allow": ""}, "is not an IP address"),
-        ({"basic_auth": ""}, "is not the name of a secret"),
-        ({"forward_auth": ""}, "is not the address of a service"),
-        ({"forward_auth": "https://login.example.com/"}, "is not the address of a service"),
-        ({"basic_auth": "ann:password"}, "basic_auth: put the users into a secret"),
-        ({"forward_auth_headers": "X-User"}, "has no effect without"),
-        ({"forward_auth_sign_in": "/in"}, "has no effect without"),
-        ({"forward_auth": "login", "forward_auth_sign_in": "/in?rd={url}"}, "leave out rd="),
-        ({"forward_auth": "login", "forward_auth_sign_in": "login.test"}, "is not a URL or a path"),
-        ({"allow": "10.0.0.1", "pass_preflight": "true"}, "has no effect without"),
-        ({"routes.a.alow": "10.0.0.1"}, "routes.a.alow is not known"),
+        ({"allow": ""}, "allow: ''"),
+        ({"basic_auth": ""}, r"basic_auth: .*not .*name"),
+        ({"forward_auth": ""}, "forward_auth: ''"),
+        ({"forward_auth": "https://login.example.com/"}, r"forward_auth: 'https://login\.example\.com/'"),
+        ({"basic_auth": "ann:password"}, r"basic_auth: .*users .*secret"),
+        ({"forward_auth_headers": "X-User"}, r"forward_auth_headers .*swarm\.http\.forward_auth\b"),
+        ({"forward_auth_sign_in": "/in"}, r"forward_auth_sign_in .*swarm\.http\.forward_auth\b"),
+        ({"forward_auth": "login", "forward_auth_sign_in": "/in?rd={url}"}, r"forward_auth_sign_in: .* rd="),
+        ({"forward_auth": "login", "forward_auth_sign_in": "login.test"}, r"forward_auth_sign_in: 'login\.test'"),
+        ({"allow": "10.0.0.1", "pass_preflight": "true"}, r"pass_preflight .*swarm\.http\.basic_auth"),
+        ({"routes.a.alow": "10.0.0.1"}, r"routes\.a\.alow .*not known"),
         ({"routes.A b.path": "/a"}, "NAME.LABEL"),
         ({"routes.a.allow": "10.0.0.1"}, "a.test twice"),
-        ({f"routes.r{n}.path": f"/{n}" for n in range(17)}, "the limit is 16"),
-        ({"strip_path": "true"}, "has no effect without"),
-        ({"header.A": "1\r\nB: 2"}, "one line of ASCII"),
-        ({"header.A B": "1"}, "not the name of a header"),
-        ({"header.Content-Length": "1"}, "manage the header"),
-        ({"header.A": "x" * 6000}, "limits are 32 and 6,000"),
-        ({"hsts": "true", "header.Strict-Transport-Security": "x"}, "another label sets"),
-        ({"redirect": "https://A.test/new"}, "redirects back"),
-        ({"redirect": "/"}, "redirects back"),
-        ({"redirect": "b.test"}, "is not a URL or a path"),
+        ({f"routes.r{n}.path": f"/{n}" for n in range(17)}, r"\b17 .*routes.* 16\b"),
+        ({"strip_path": "true"}, r"strip_path .*swarm\.http\.path"),
+        ({"header.A": "1\r\nB: 2"}, r"header\.A.* ASCII"),
+        ({"header.A B": "1"}, r"'A B'.* name"),
+        ({"header.Content-Length": "1"}, r"routers .*Content-Length"),
+        ({"header.A": "x" * 6000}, r"headers .* 32 .* 6,000"),
+        ({"hsts": "true", "header.Strict-Transport-Security": "x"}, r"Strict-Transport-Security.* another label"),
+        ({"redirect": "https://A.test/new"}, r"redirect: .*same route"),
+        ({"redirect": "/"}, r"redirect: .*same route"),
+        ({"redirect": "b.test"}, r"redirect: 'b\.test'"),
         ({"redirect_from": "a.test"}, "twice"),
-        ({"host": "*.a.test", "redirect_from": "b.test"}, "must not be a wildcard"),
+        ({"host": "*.a.test", "redirect_from": "b.test"}, r"redirect_from .*wildcard"),
     ],
 )
 def test_malformed_rules_are_refused(labels, text):
@@ -87,9 +89,9 @@ def test_a_route_that_the_guard_of_another_closes_is_named():
 
     stripped = {"routes.api.path": "/api", "routes.api.strip_path": "true"}
     (opened,) = warnings({"allow": "10.0.0.1", "routes.api.allow": "none"} | stripped)
-    assert opened.startswith("the guards of a.test/ also apply to a.test/api, because")
+    assert re.search(r"guards .*a\.test/ .* a\.test/api,", opened)
     (closed,) = warnings({"routes.api.basic_auth": "staff"} | stripped)
-    assert closed.startswith("the guards of a.test/api also apply to a.test/, because")
+    assert re.search(r"guards .*a\.test/api .* a\.test/,", closed)
     assert warnings({"allow": "10.0.0.1"} | stripped) == []
     assert warnings({"routes.api.basic_auth": "staff", "routes.api.port": "81"} | stripped) == []
     assert warnings({"routes.admin.path": "/admin", "routes.admin.allow": "10.0.0.1"} | stripped) == []
@@ -107,7 +109,7 @@ def test_users_are_read_as_editors_save_them_and_errors_quote_nothing():
 async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluster):
     await add_router(cluster)
     labels = full({"routes.a.path": "/admin", "routes.a.basic_auth": "users"}) | STACK
-    assert "there is no secret users" in (await cluster.declare("shop", labels))[1]["message"]
+    assert re.search(r"basic_auth: .*no secret users", (await cluster.declare("shop", labels))[1]["message"])
     await cluster.secret("app_broken", "garbage")
     refusal = await cluster.declare("shop", full({"basic_auth": "broken"}) | STACK)
     assert "secret app_broken: line 1" in refusal[1]["message"]
@@ -117,7 +119,10 @@ async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluste
     assert "(label swarm.http.basic_auth)" in (await cluster.door.call("DELETE", "/secrets/app_users"))[1]["message"]
     assert "basic_auth" in await cluster.ctl("route", "ls")
     assert HASH not in await cluster.ctl("route", "ls", "--json") + repr(table_of(cluster))
-    assert "already serves a.test/admin" in (await cluster.declare("blog", full({"path": "/admin"})))[1]["message"]
+    assert re.search(
+        r"shop .*a\.test/admin.*swarm\.http\.path",
+        (await cluster.declare("blog", full({"path": "/admin"})))[1]["message"],
+    )
     await store_labels(cluster, "shop", full({"basic_auth": "removed"}))
     assert [(route.rules.guarded, route.users) for route in table_of(cluster).routes] == [(True, ())]
     assert "rejects all requests" in cluster.route("a.test").problems[0]
@@ -126,10 +131,10 @@ async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluste
 async def test_forward_auth_leads_only_to_a_routed_port_and_prefers_the_own_stack(cluster):
     await add_router(cluster)
     await cluster.service("shop", host="a.test", forward_auth="http://login:9091/verify", **STACK)
-    assert "there is no service login" in cluster.route("a.test").problems[0]
+    assert re.search(r"forward_auth: .*no service login", cluster.route("a.test").problems[0])
     await cluster.service("login", host="b.test", port="9091")
     await cluster.service("app_login", host="c.test", port="80")
-    assert "app_login has no route that names port 9091" in cluster.route("a.test").problems[0]
+    assert re.search(r"app_login .*swarm\.http\.port=9091", cluster.route("a.test").problems[0])
     assert table_of(cluster).routes[0].authorizer is None
     await cluster.service("app_login", host="c.test", port="9091")
     assert table_of(cluster).routes[0].authorizer.service_name == "app_login"
@@ -139,25 +144,29 @@ async def test_forward_auth_leads_only_to_a_routed_port_and_prefers_the_own_stac
 async def test_bypasses_of_a_guard_are_refused_or_named(cluster):
     await add_router(cluster)
     guarded = full({"allow": "10.0.0.1", "port": "3000"})
-    assert "without its guard" in (await cluster.declare("shop", guarded, **publishing(80, 3000)))[1]["message"]
-    assert "do not apply" in (await cluster.declare("shop", guarded, **publishing(81, 3000)))[1]["Warnings"][0]
+    assert re.search(r"port 80 .*guard", (await cluster.declare("shop", guarded, **publishing(80, 3000)))[1]["message"])
+    assert re.search(
+        r"port 3000.* guards", (await cluster.declare("shop", guarded, **publishing(81, 3000)))[1]["Warnings"][0]
+    )
     template = {"ContainerSpec": {"Image": "web", "Labels": {routes.ALLOW: "10.0.0.1"}}}
-    assert "no effect on containers" in (await cluster.declare("shop", full({}), TaskTemplate=template))[1]["message"]
+    assert re.search(
+        r"no effect .*containers", (await cluster.declare("shop", full({}), TaskTemplate=template))[1]["message"]
+    )
 
 
 async def test_the_client_learns_that_a_stripped_route_closes_another(cluster):
     await add_router(cluster)
     admin = {"routes.a.path": "/admin", "routes.a.strip_path": "true", "routes.a.allow": "10.0.0.1"}
     (warning,) = (await cluster.declare("shop", full(admin)))[1]["Warnings"]
-    assert warning.startswith("service shop: the guards of a.test/admin also apply to a.test/,")
+    assert re.search(r"^service shop: .*guards .*a\.test/admin .* a\.test/,", warning)
 
 
 async def test_a_service_that_publishes_a_routers_port_is_an_own_proxy(cluster):
     await add_router(cluster)
-    assert "unless the service publishes" in (await cluster.declare("edge", {"send_proxy": "true"}))[1]["message"]
+    assert re.search(r"send_proxy .*port 443", (await cluster.declare("edge", {"send_proxy": "true"}))[1]["message"])
     spec = {**publishing(443, 8443), "Mode": {"Replicated": {"Replicas": 0}}}
     _, answer = await cluster.declare("edge", {"send_proxy": "true"}, **spec)
-    assert "see a router's address" in answer["Warnings"][0]
+    assert "X-Forwarded-For" in answer["Warnings"][0] and "swarm.http.send_proxy" in answer["Warnings"][0]
     assert table_of(cluster).own_proxies == (route_messages.OwnProxy(answer["ID"], "edge", 443, send_proxy=True),)
     assert table_of(cluster).stopped == (answer["ID"],)
     assert "port 443 go to edge" in await cluster.ctl("route", "ls")
@@ -166,19 +175,19 @@ async def test_a_service_that_publishes_a_routers_port_is_an_own_proxy(cluster):
 async def test_below_level_4_no_router_gets_a_route_with_rules(cluster):
     await add_router(cluster, level=3)
     for labels in ({"allow": "10.0.0.1"}, {"protocol": "https"}, {"routes.a.path": "/a"}):
-        assert "needs feature level 4" in (await cluster.declare("shop", full(labels)))[1]["message"]
-    assert "needs feature level 4" in (await cluster.declare("edge", {}, **publishing(80, 80)))[1]["message"]
+        assert "level 4" in (await cluster.declare("shop", full(labels)))[1]["message"]
+    assert "level 4" in (await cluster.declare("edge", {}, **publishing(80, 80)))[1]["message"]
     await cluster.service("shop", host="a.test")
     await store_labels(cluster, "shop", full({"allow": "10.0.0.1"}))
     assert table_of(cluster).routes == ()
-    assert "need feature level 4" in cluster.route("a.test").problems[0]
+    assert "level 4" in cluster.route("a.test").problems[0]
 
 
 async def test_sign_in_pages_and_preflights_need_level_5(cluster):
     await add_router(cluster)
     for more in ({"forward_auth_sign_in": "/in"}, {"routes.a.path": "/a", "routes.a.pass_preflight": "true"}):
         _, answer = await cluster.declare("shop", full({"forward_auth": "login"} | more))
-        assert "needs feature level 5" in answer["message"]
+        assert "level 5" in answer["message"]
     await cluster.service("shop", host="a.test", forward_auth="login")
     assert list(msgspec.to_builtins(route_table(cluster.store.view()).routes[0].rules)) == ["ForwardAuth"]
 

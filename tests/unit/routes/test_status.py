@@ -1,6 +1,7 @@
 """What `swarmctl route ls` and `explain` say about routers, tasks and addresses."""
 
 import json
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -50,7 +51,7 @@ async def test_a_working_name_is_listed_and_explained(cluster, shop):
     assert json.loads(await cluster.ctl("route", "ls", "--json"))["Routes"][0]["Host"] == "a.test"
     assert "https://a.test is ready, with a certificate from Swarm local CA" in await cluster.ctl("explain", "a.test")
     assert "the node is a router: ready" in await cluster.ctl("explain", "first")
-    with pytest.raises(ClientError, match=r"there is no route for b\.test"):
+    with pytest.raises(ClientError, match=r"no route .*b\.test"):
         await cluster.ctl("route", "ls", "b.test")
 
 
@@ -60,7 +61,7 @@ async def test_a_service_without_tasks_is_not_ready(cluster, shop):
         await cluster.new_certificate(f"{name}.test")
         route = cluster.route(f"{name}.test")
         assert (route.state, route.problems) == (state, [f"service {name} has no running task"])
-        with pytest.raises(ClientError, match="is not ready"):
+        with pytest.raises(ClientError, match=rf"{name} .*not ready"):
             await cluster.ctl("route", "ls", name)
 
 
@@ -140,7 +141,7 @@ async def test_invalid_stored_settings_stop_orders_instead_of_choosing_the_defau
     await cluster.store.update(spoil)
     await cluster.service("blog", host="blog.example.com")  # it has no address, so no order could follow anyway
     await cluster.settle()
-    assert "router settings are invalid: label swarm.http.access_log" in cluster.route("blog.example.com").problems[0]
+    assert re.search(r"settings .*swarm\.http\.access_log", cluster.route("blog.example.com").problems[0])
     assert not cluster.lookups
 
 

@@ -48,7 +48,7 @@ def test_the_content_cannot_be_seen_in_the_file():
 
 
 def test_a_wrong_secret_is_refused():
-    with pytest.raises(ArchiveError, match="wrong passphrase or key"):
+    with pytest.raises(ArchiveError, match="wrong passphrase"):
         taken(made(), b"incorrect horse")
 
 
@@ -67,12 +67,12 @@ def test_any_changed_byte_is_detected():
 
 
 def test_trailing_data_is_refused():
-    with pytest.raises(ArchiveError, match="has data after"):
+    with pytest.raises(ArchiveError, match="data after"):
         taken(made() + b"x")
 
 
 @pytest.mark.parametrize("kdf", [Kdf(b"s", n=1 << 30), Kdf(b"s", n=1 << 20, r=16)])
 def test_a_forged_head_cannot_ask_for_all_memory(kdf):
     forged = msgspec.json.encode(head(kdf=kdf))
-    with pytest.raises(ArchiveError, match="cost is too high"):
+    with pytest.raises(ArchiveError, match="derivation cost"):
         taken(archive.MAGIC + len(forged).to_bytes(4, "big") + forged)

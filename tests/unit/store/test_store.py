@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import random
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -55,7 +56,7 @@ async def test_an_update_advances_version_and_updated_at_but_not_created_at(stor
 async def test_an_update_of_an_old_version_is_out_of_sequence(store):
     made = await store.update(lambda tx: tx.create(service("web")))
     await store.update(lambda tx: tx.update(made))
-    with pytest.raises(OutOfSequence, match="update out of sequence"):
+    with pytest.raises(OutOfSequence):
         await store.update(lambda tx: tx.update(made))
 
 
@@ -175,7 +176,7 @@ async def test_a_name_is_free_again_after_its_object_is_gone(store):
 
 
 async def test_missing_objects_are_reported(store):
-    with pytest.raises(NotFound, match="service nope not found"):
+    with pytest.raises(NotFound, match="service nope"):
         await store.update(lambda tx: tx.delete(Service, "nope"))
     with pytest.raises(NotFound):
         await store.update(lambda tx: tx.update(service("nope")))
@@ -407,14 +408,14 @@ async def test_writes_beyond_the_limit_are_refused_and_the_others_carried_out(mo
     waiting = [asyncio.ensure_future(store.update(lambda tx, n=n: tx.create(service(f"s{n}")))) for n in range(5)]
     await until(waiting[-1].done, every=0)
     for refused in waiting[3:]:
-        assert "too many writes are waiting (3); try again later" in str(refused.exception())
+        assert re.search(r"writes .*\(3\)", str(refused.exception()))
     stuck.go.set()
     await asyncio.gather(first, *waiting[:3])
     assert len(store.view().all(Service)) == 4
 
 
 async def test_one_object_beyond_the_limit_is_refused_and_nothing_is_lost(store):
-    with pytest.raises(TooLarge, match="raft: raft message is too large and can't be sent"):
+    with pytest.raises(TooLarge):
         await store.update(lambda tx: tx.create(replace(service("big"), id="i" * (MAX_ENTRY + 1))))
     await store.update(lambda tx: tx.create(service("small")))
     assert [each.spec.name for each in store.view().all(Service)] == ["small"]

@@ -87,13 +87,13 @@ def test_a_payload_that_cannot_be_expanded_is_an_error(text: bytes) -> None:
 
 
 def test_a_missing_secret_is_reported_by_id() -> None:
-    with pytest.raises(MissingDependency, match=r"\(s\) is not on this node"):
+    with pytest.raises(MissingDependency, match=r"secret .*\(s\)"):
         plan_files(spec(), {}, {}, {})
 
 
 @pytest.mark.parametrize("uid", ["root", "-1", "1.5"])
 def test_owners_must_be_numeric(uid: str) -> None:
-    with pytest.raises(FilesError, match="is not a number"):
+    with pytest.raises(FilesError, match=rf"owner .*{uid}.* number"):
         plan_files(spec(uid=uid), secret(b"x"), {}, {})
 
 

@@ -219,7 +219,7 @@ async def test_pulls_that_wait_for_a_slot_all_arrive_and_a_dead_registry_fails(m
         *(pulls.fetch(name, "", ignore) for name in ("dead.io/a:1", *names)), return_exceptions=True
     )
     assert got == names
-    assert "the registry was silent for 0.02 s" in str(dead)
+    assert "silent" in str(dead) and "0.02 s" in str(dead)
 
 
 async def test_a_download_that_hangs_ends_without_blocking_its_registry(monkeypatch) -> None:
@@ -228,7 +228,7 @@ async def test_a_download_that_hangs_ends_without_blocking_its_registry(monkeypa
     engine.slots = asyncio.Semaphore(0)
     pulls = puller(cast(Any, engine), Images())
     for name in ("a:1", "b:1"):
-        with pytest.raises(EngineRefusal, match="the download made no progress"):
+        with pytest.raises(EngineRefusal, match="no progress"):
             await pulls.fetch(name, "", ignore)
 
 

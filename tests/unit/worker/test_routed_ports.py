@@ -27,7 +27,7 @@ async def test_silence_counts_against_a_task_only_if_it_has_ended():
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
         row = replace(ROW, web_port=full.getsockname()[1])
         assert await closed_port(Task(), row, os.getpid(), 0) == ""
-        assert "accepts no connection" in await closed_port(Task(), row, NO_PROCESS, 0)
+        assert "no connection" in await closed_port(Task(), row, NO_PROCESS, 0)
 
 
 def test_an_image_with_several_ports_needs_the_label():

@@ -53,7 +53,8 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
 
         plan = await take(check=True)
         assert plan["actions"] == ["created network back", "created config ini", "created service web"]
-        assert plan["skipped"] == ["service db lacks secret key: set its value in secrets"]
+        [skipped] = plan["skipped"]
+        assert "service db" in skipped and "secret key" in skipped
         assert "  created service web" in adoption_text(plan)
         assert (await new.call("GET", "/services"))[1] == []
 
@@ -70,8 +71,10 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
         assert again["changed"] is False and again["conflicts"] == [], again
         assert adoption_text(again) == ["Nothing to import: all objects already exist."]
         export["services"][1]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
-        assert (await take())["conflicts"] == ["service web already exists and differs"]
-        assert (await take(services=["gone"]))["skipped"] == ["there is no service gone in the export"]
+        [conflict] = (await take())["conflicts"]
+        assert "service web" in conflict
+        [skipped] = (await take(services=["gone"]))["skipped"]
+        assert "no service gone" in skipped
 
 
 def test_missing_references_are_reported() -> None:
@@ -81,7 +84,7 @@ def test_missing_references_are_reported() -> None:
 
 
 async def test_an_engine_without_swarm_cannot_be_adopted(door: Door, module: Module) -> None:
-    assert "cannot export the cluster" in (await module("swarm_export_info"))["msg"]
+    assert "cannot export" in (await module("swarm_export_info"))["msg"]
 
 
 # --- the health gate -------------------------------------------------------------------------------------------------
@@ -92,9 +95,10 @@ async def test_the_gate_waits_for_the_named_nodes(swarm: Door, module: Module) -
     await swarm.store.update(lambda tx: [tx.create(down)])
     assert (await module("swarm_ready", nodes=["first"]))["nodes"] == 2
     late = await module("swarm_ready", wait_timeout=0)
-    assert late["problems"] == ["node host2 is down"] and "the cluster is not healthy" in late["msg"]
+    assert late["failed"] and late["problems"] == ["node host2 is down"] and "not healthy" in late["msg"]
     assert (await module("swarm_ready", check=True))["changed"] is False
-    assert (await module("swarm_ready", nodes=["nobody"], wait_timeout=0))["problems"] == ["there is no node nobody"]
+    [problem] = (await module("swarm_ready", nodes=["nobody"], wait_timeout=0))["problems"]
+    assert "no node nobody" in problem
 
 
 def service(running: int, desired: int, update: str = "", mode: str = "Replicated") -> dict[str, Any]:

@@ -80,7 +80,7 @@ def test_the_agent_gets_the_python_that_ansible_uses(tmp_path: Path, monkeypatch
 
 def test_an_agent_that_cannot_run_is_rejected_before_activation(tmp_path: Path) -> None:
     home = Home(Module(), str(tmp_path / "home"))
-    with pytest.raises(SystemExit, match=r"(?s)does not run with Python .*, so it was not activated.*No module named"):
+    with pytest.raises(SystemExit, match=r"(?s)not activated.*_compiled_for_another_python"):
         home.install("swarm-agent-1", str(tiny(tmp_path, "import _compiled_for_another_python")))
     assert not home.has("swarm-agent-1")
 
@@ -121,7 +121,7 @@ def test_an_archive_without_an_agent_is_refused_and_writes_nowhere_else(tmp_path
     with tarfile.open(path, "w:gz") as tar:
         tar.addfile(tarfile.TarInfo("../../../../../escaped"), io.BytesIO())
     home = Home(Module(), str(tmp_path / "home"))
-    with pytest.raises(SystemExit, match="contains no agent"):
+    with pytest.raises(SystemExit, match="no agent"):
         home.install("swarm-agent-0", str(path))
     assert not home.has("swarm-agent-0") and not list(tmp_path.rglob("escaped"))
 
@@ -154,7 +154,7 @@ def test_several_runs_can_build_at_the_same_time(tmp_path: Path) -> None:
 
 def test_an_archive_with_the_wrong_checksum_is_rejected(tmp_path: Path) -> None:
     home, archive = Home(Module(), str(tmp_path / "home")), tiny(tmp_path, "def main():\n    pass\n")
-    with pytest.raises(SystemExit, match="has the checksum"):
+    with pytest.raises(SystemExit, match=r"checksum .*0{64}"):
         home.install("swarm-agent-1", str(archive), "0" * 64)
     assert not home.has("swarm-agent-1")
 

@@ -109,7 +109,8 @@ async def test_a_commit_whose_deployment_failed_does_not_run(team, monkeypatch):
         patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
         await team.deploy("c", code=1)
     assert CERTAIN in await team.deploy("a", code=1)
-    assert "deployment 2 of the later commit" in await team.deploy("b")
+    output = await team.deploy("b")
+    assert "deployment 2" in output and "later commit" in output
 
 
 async def test_a_stack_that_is_down_takes_any_commit(team):
@@ -134,7 +135,8 @@ async def test_an_older_commit_of_another_line_only_gets_a_warning(team, fork, h
 async def test_a_newer_commit_of_the_same_branch_must_contain_the_one_that_runs(team, fork, full):
     await team.deploy("d")
     team.commit("stale", on=fork)
-    assert "Pull that commit" in await team.deploy("stale", code=1, full=full)
+    refusal = await team.deploy("stale", code=1, full=full)
+    assert "Pull" in refusal and "--allow-older" in refusal
     assert "does not contain" in await team.deploy("stale", "--dry-run", full=full, branch="feature")
     assert "does not contain" in await team.deploy("stale", "--allow-older", full=full)
 

@@ -75,15 +75,13 @@ def test_the_update_waits_for_the_lock(module, lock):
 
 def test_a_lock_that_stays_is_named(module, lock, monkeypatch):
     monkeypatch.setattr(packages, "LOCK_SECONDS", 0)
-    with pytest.raises(Failed, match=r"(?s)held a lock of apt.*cloud-init.*lists/lock"):
+    with pytest.raises(Failed, match=r"(?s)cloud-init.*lists/lock"):
         plan(module)
 
 
 def test_a_missing_package_comes_with_the_error_of_the_update(module, tmp_path):
     shutil.rmtree(tmp_path / "repository")
-    with pytest.raises(
-        Failed, match=r"(?s)cannot find the package engine-for-tests.*apt-get update failed.*repository"
-    ):
+    with pytest.raises(Failed, match=r"(?s)package engine-for-tests.*apt-get update.*repository"):
         plan(module)
 
 
@@ -100,8 +98,8 @@ def bare(module, monkeypatch):
 def test_tools_that_the_host_cannot_get_only_warn(bare):
     assert data_tools.ensure(bare, ["rsync", "restic", "ssh"]) == []
     rsync, restic = bare.warnings
-    assert "volumes cannot move" in rsync and "apt-get install" in rsync and "swarm_agent_tools" in rsync
-    assert "cannot be backed up" in restic and "cannot find the package restic" in restic
+    assert "cannot move" in rsync and "apt-get install" in rsync and "swarm_agent_tools" in rsync
+    assert "backed up" in restic and "cannot find" in restic and "package restic" in restic
 
 
 def test_a_lock_that_stays_does_not_fail_the_tools(bare, lock, monkeypatch):
@@ -134,6 +132,7 @@ def test_preflight_notices_a_lock_of_another_program(tmp_path, monkeypatch):
     hold = f"import fcntl; file = open('{path}', 'w'); fcntl.lockf(file, fcntl.LOCK_EX); print(flush=True); input()"
     with subprocess.Popen([sys.executable, "-c", hold], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         holder.stdout.readline()
-        assert "holds a lock of apt" in packages.lock_warning()
+        warnings = packages.lock_warning()
+        assert "lock" in warnings and "apt" in warnings
         holder.communicate(b"\n")
     assert packages.lock_warning() == ""

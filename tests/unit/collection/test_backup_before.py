@@ -98,13 +98,15 @@ def migration(shop):
 
 
 async def test_a_backup_comes_before_each_migration_of_data_and_the_history_leads_back_to_it(shop, host):
-    assert "db has no data yet" in await deploy(shop, 1)
+    output = await deploy(shop, 1)
+    assert "No backup" in output and "no data" in output
     assert "no changes" in await deploy(shop, 1)
     assert "backup of" not in await deploy(shop, 1, schedule="@yearly")
     write(shop, 2)
     assert "+ backup of shop_a (before migrate)" in await shop("deploy --dry-run") and host.seen == []
 
-    assert "Made backup 01010101 of volume shop_a before migrate." in await deploy(shop, 2)
+    output = await deploy(shop, 2)
+    assert "backup 01010101" in output and "volume shop_a before migrate" in output
     host.dumps = True
     await deploy(shop, 3)
     assert (host.seen, migration(shop)) == (["app:1", "app:2"], "app:3")
@@ -190,7 +192,7 @@ async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_th
     await deploy(shop, 1)
     host.error = "the disk is full"
     output = await deploy(shop, 2, code=1)
-    assert "stops before migrate: the disk is full" in output and "left as they were: shop_migrate" in output
+    assert "before migrate: the disk is full" in output and "left as they were: shop_migrate" in output
     assert migration(shop) == "app:1" and await shop.history("Backups") == [[], []]
     host.error = ""
     await deploy(shop, 2, repository="/mnt/other")
@@ -200,14 +202,16 @@ async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_th
 
 async def test_a_first_deployment_backs_up_the_data_that_it_finds_on_a_host(shop, host, monkeypatch):
     monkeypatch.setattr(reading, "_locate_volumes", lambda _, names: {name: [{"Volume": {}}] for name in names})
-    assert "Deploy the backup labels first" in await deploy(shop, 1, code=1, db_waits=True)
+    refusal = await deploy(shop, 1, code=1, db_waits=True)
+    assert "shop_a" in refusal and "labels first" in refusal
     await deploy(shop, 1)
     assert host.seen == [None]
 
 
 async def test_a_service_that_waits_for_the_migration_needs_its_backup_labels_beforehand(shop, host):
     await deploy(shop, 1, db_waits=True, repository=None, password=None, keep=None, before=None)
-    assert "Deploy the backup labels first" in await deploy(shop, 2, code=1, db_waits=True)
+    refusal = await deploy(shop, 2, code=1, db_waits=True)
+    assert "shop_a" in refusal and "labels first" in refusal
     await deploy(shop, 1, db_waits=True)
     await deploy(shop, 2, db_waits=True, keep="3")
     assert host.seen == ["app:1"]
@@ -236,9 +240,9 @@ async def test_the_module_makes_the_backup_but_not_in_check_mode_or_for_a_stack_
 @pytest.mark.parametrize(
     ("labels", "error"),
     [
-        ({"before": "migrat"}, "the project has no service 'migrat'"),
+        ({"before": "migrat"}, "no service 'migrat'"),
         ({"before": ""}, "name the services that wait"),
-        ({"repository": None, "password": None, "keep": None}, "need the label swarm.backup.repository"),
+        ({"repository": None, "password": None, "keep": None}, "label swarm.backup.repository"),
     ],
 )
 async def test_a_label_that_would_make_no_backup_is_refused(shop, labels, error):
@@ -254,10 +258,12 @@ async def test_an_older_cluster_and_other_clients_refuse_the_label(shop, host, m
     await shop("down")
     monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(4, 4))
     monkeypatch.setattr("swarm_agent.manager.control.levels.current", lambda _view: 4)
-    assert "swarm.backup.before needs feature level 5" in await deploy(shop, 2, code=1)
+    refusal = await deploy(shop, 2, code=1)
+    assert "swarm.backup.before" in refusal and "level 5" in refusal
     words_of_0_6 = "label swarm.backup.before is not known; use one of swarm.backup.command"
     monkeypatch.setattr(reviewing, "find_cluster_refusals", lambda *_: [words_of_0_6])
-    assert "needs feature level 5; upgrade all hosts first" in await deploy(shop, 2, code=1)
+    refusal = await deploy(shop, 2, code=1)
+    assert "level 5" in refusal and "upgrade" in refusal
 
 
 async def test_a_stopped_service_starts_on_a_mix_only_with_consent(shop, host, monkeypatch):

@@ -116,7 +116,8 @@ def test_a_job_runs_again_for_another_volume_and_a_scheduled_one_waits_for_its_t
 async def test_an_emptied_secret_needs_a_flag(shop, text):  # noqa: F811
     await shop.deploy(1)
     (shop.folder / "key").write_text(text)
-    assert "empty, but secret shop_key_v1 has content" in await shop("deploy", code=1) and shop.key() == "key 1"
+    refusal = await shop("deploy", code=1)
+    assert "secret shop_key_v1" in refusal and "--allow-empty" in refusal and shop.key() == "key 1"
     await shop("deploy --allow-empty")
     assert "no changes" in await shop("deploy")
 
@@ -126,7 +127,8 @@ async def test_an_emptied_env_file_needs_a_flag(shop, text):  # noqa: F811
     (shop.folder / "a.env").write_text("A=hidden")
     await shop.deploy(1, env_file="a.env")
     (shop.folder / "a.env").write_text(text)
-    assert "a.env is empty, and the service would lose A." in await shop("deploy", code=1)
+    refusal = await shop("deploy", code=1)
+    assert "a.env is empty" in refusal and "lose A." in refusal and "--allow-empty" in refusal
     await shop("deploy --allow-empty")
     await shop.deploy(1, env_file="a.env", command="other")
 
@@ -134,8 +136,8 @@ async def test_an_emptied_env_file_needs_a_flag(shop, text):  # noqa: F811
 @pytest.mark.parametrize(
     ("context", "files", "cause"),
     [
-        (".", {}, "theme is a submodule that is not fetched"),
-        ("theme", {}, "theme is a submodule that is not fetched"),
+        (".", {}, "theme is a submodule"),
+        ("theme", {}, "theme is a submodule"),
         (".", {"theme/a.png": f"version https://git-lfs.github.com/spec/v1\noid sha256:{0:064}\nsize 9\n"}, "Git LFS"),
         (".", {"theme/style.css": "x"}, ""),
         (".", {".dockerignore": "theme"}, ""),

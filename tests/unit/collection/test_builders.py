@@ -176,7 +176,7 @@ async def test_a_manager_takes_layers_and_builds_from_other_hosts(
 
 async def test_no_build_takes_the_named_image_and_no_other(deploy, door, project, laptop, manager, tmp_path):
     await deploy()
-    assert "has no image shop-web:latest" in await deploy("--no-build", code=1)
+    assert "no image shop-web:latest" in await deploy("--no-build", code=1)
     (project / "app/line").write_text("tested")
     laptop.docker("build", "-t", "shop-web", "app")
     assert "warning" not in await deploy("--no-build")
@@ -185,7 +185,7 @@ async def test_no_build_takes_the_named_image_and_no_other(deploy, door, project
     (project / "app/line").write_text("later")
     os.utime(project / "app/line", (time.time() + 5,) * 2)
     output = await deploy("--no-build")
-    assert "no changes" in output and f"is older than {project}/app/line" in output
+    assert "no changes" in output and f"older than {project}/app/line" in output
     await deploy()
     assert file_in(manager, await image_of(door), "/line", tmp_path) == b"later"
 
@@ -287,7 +287,8 @@ async def test_the_rollout_does_not_wait_for_the_note_of_a_build(deploy, door, m
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):
     door.node.engines["other"] = laptop.socket
     await door.store.update(lambda tx: tx.create(make_node("other", "host2")))
-    assert "cannot build on host host9" in await deploy("--builder", "host9", code=1)
+    refusal = await deploy("--builder", "host9", code=1)
+    assert "cannot build" in refusal and "host host9" in refusal
     await deploy("--builder", "host2")
     assert file_in(laptop, await image_of(door), "/line", tmp_path) == b"one"
     assert manager.docker("images", "-q") == ""
@@ -463,7 +464,8 @@ async def test_the_platform_option_builds_only_if_the_image_has_another_one(
 
 async def test_a_platform_that_cannot_be_built_for_is_refused(deploy):
     for platform in ("amd64", "linux/amd46", "linux/amd64,linux/arm64"):
-        assert "is not a platform" in await deploy("--platform", platform, code=1)
+        refusal = await deploy("--platform", platform, code=1)
+        assert f"'{platform}'" in refusal and "not a platform" in refusal
     assert "with --no-build" in await deploy("--platform", "linux/amd64", "--no-build", code=1)
 
 

@@ -48,7 +48,8 @@ async def test_joining(door: Door, module: Module) -> None:
     assert joined["changed"] and joined["node_id"] and door.node.joined[0].remote_addrs == ["10.1.1.1:2377"]
     assert "SWMTKN" not in str({key: value for key, value in joined.items() if key != "invocation"})
     assert (await module("swarm_cluster", **arguments))["changed"] is False
-    assert "is a worker of a cluster" in (await module("swarm_cluster"))["msg"]
+    refusal = (await module("swarm_cluster"))["msg"]
+    assert "worker" in refusal and "swarm_node" in refusal
 
 
 async def test_joining_waits_for_an_election(door: Door, module: Module) -> None:
@@ -117,11 +118,12 @@ async def test_a_shared_hostname_selects_the_node_that_is_up(swarm: Door, module
     other = make_node("nodeup2", "twin")
     await swarm.store.update(lambda tx: [tx.create(other)])
     refused = await module("swarm_node", name="twin", labels={"a": "2"})
-    assert "3 nodes have the hostname twin" in refused["msg"] and "nodeup2" in refused["msg"]
+    assert "3 nodes" in refused["msg"] and "twin" in refused["msg"] and "nodeup2" in refused["msg"]
 
 
 async def test_an_unknown_node(swarm: Door, module: Module) -> None:
-    assert "must join the cluster first" in (await module("swarm_node", name="nobody"))["msg"]
+    refusal = (await module("swarm_node", name="nobody"))["msg"]
+    assert "no node" in refusal and "nobody" in refusal
     assert (await module("swarm_node", name="nobody", state="absent"))["changed"] is False
 
 

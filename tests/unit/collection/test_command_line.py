@@ -77,7 +77,7 @@ def test_docker_settings_come_before_the_remembered_cluster_unless_they_mean_a_l
     monkeypatch.setenv("DOCKER_HOST", "ssh://near.test")
     assert (first(), first("mine")) == ("ssh://near.test", "ssh://mine.test")
     monkeypatch.setenv("SWARM_CLUSTER", "mine")
-    with pytest.raises(ClientError, match="both SWARM_CLUSTER and DOCKER_HOST"):
+    with pytest.raises(ClientError, match=r"SWARM_CLUSTER.*DOCKER_HOST"):
         first()
 
 
@@ -85,7 +85,7 @@ def test_an_address_becomes_arguments_of_ssh():
     assert parse_ssh_login("ssh://joe@Prod:2222") == ["-l", "joe", "-p", "2222", "--", "Prod"]
     assert parse_ssh_login("ssh://[2001:db8::1]/run/a.sock") == ["--", "2001:db8::1"]
     for url in ("ssh://", "ssh://a:b", "ssh://a:b@c", "host"):
-        with pytest.raises(ClientError, match="is not ssh"):
+        with pytest.raises(ClientError, match="not ssh://"):
             parse_ssh_login(url)
 
 

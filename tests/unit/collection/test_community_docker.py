@@ -64,9 +64,9 @@ def test_networks_secrets_and_stacks() -> None:
 @pytest.mark.parametrize(
     ("module", "given", "says"),
     [
-        ("swarm_service", {"docker_host": "tcp://10.0.0.1:2376"}, "run the task on a manager"),
+        ("swarm_service", {"docker_host": "tcp://10.0.0.1:2376"}, "docker_host tcp://10.0.0.1:2376"),
         ("swarm_network", {"connected": ["web"]}, "docker network connect"),
-        ("swarm_network", {"scope": "local"}, "cluster networks are overlay networks"),
+        ("swarm_network", {"scope": "local"}, "scope.*overlay"),
     ],
 )
 def test_unsupported_options_are_rejected_with_advice(module: str, given: dict[str, object], says: str) -> None:

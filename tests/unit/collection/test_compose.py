@@ -188,11 +188,11 @@ def test_overrides_of_a_stack_file(folder):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "declares no services"),
+        ("", "no services"),
         ("- a", "a.yml:1: expected a mapping, not a list"),
         ("service: {}", "a.yml:1: service: unknown key; did you mean services?"),
         ("services:\n  web:\n\timage: w", "a.yml:3: invalid YAML"),
-        ("services:\n  web:\n\timage: w", "indent with spaces, not tabs"),
+        ("services:\n  web:\n\timage: w", "tabs"),
         ("services: {web: {command: x}}", "services.web: the service needs an image"),
         ("services: {web: {image: 'w:${TAG:?say which}'}}", "services.web.image: TAG is not set: say which"),
         ("services: {web: {image: 'w:${'}}", "write $$"),
@@ -201,14 +201,14 @@ def test_overrides_of_a_stack_file(folder):
         ("services: {web: {image: w, volumes: ['dat:/x']}}\nvolumes: {data: }", "did you mean data?"),
         ("services: {web: {image: w, ports: ['a:80']}}", "'a:80' is not"),
         ("services: {web: {image: w, ports: ['1-99999:80']}}", "up to 65535"),
-        ("services: {web: {image: w, init: maybe}}", "services.web.init: 'maybe' is neither true nor false"),
-        ("services: {web: {image: w, secrets: [x]}}\nsecrets: {x: {}}", "the content has no source"),
+        ("services: {web: {image: w, init: maybe}}", "services.web.init: 'maybe'"),
+        ("services: {web: {image: w, secrets: [x]}}\nsecrets: {x: {}}", "no source"),
         ("services: {web: {image: w, networks: [a]}}\nnetworks: {a: {driver: macvlan}}", "use overlay"),
-        ("services: {web: {image: w, restart: soon}}", "'soon' is not no, always"),
+        ("services: {web: {image: w, restart: soon}}", "services.web.restart: 'soon'"),
         ("services: {web: {image: w, env_file: none}}", "a.yml:1: services.web.env_file.path: cannot read"),
-        ("services: {web: {extends: web}}", "in a cycle"),
-        ("include: [a.yml]", "in a cycle"),
-        ("x-a: &a [*a]", "needs an anchor"),
+        ("services: {web: {extends: web}}", "cycle"),
+        ("include: [a.yml]", "cycle"),
+        ("x-a: &a [*a]", "anchor &a"),
         pytest.param("x: " + "[" * 100 + "]" * 100, "limit of 64 levels", id="nesting"),
         pytest.param(
             "x-0: &a0 [a, b]\n" + "".join(f"x-{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40)),
@@ -299,8 +299,8 @@ def test_each_fact_has_one_warning_that_names_its_services(folder):
         """
     )
     zone, key, relabel, shares, cpuset = folder.warnings
-    assert zone.startswith("a.yml:5: services.a.environment.TZ: the variable TZ is not set")
-    assert zone.endswith("(likewise at 1 more place, in a.b)") and key.endswith("KEY is not set and counts as empty")
+    assert zone.startswith("a.yml:5: services.a.environment.TZ: ") and "not set" in zone
+    assert zone.endswith("(likewise at 1 more place, in a.b)") and "variable KEY" in key
     assert relabel.startswith("a.yml:6: ") and relabel.endswith("(likewise at 3 more places, in a.b, c)")
     assert "services.a.cpu_shares: ignored" in shares and "services.a.b.cpuset: ignored" in cpuset
 
@@ -390,14 +390,15 @@ def test_keys_of_single_containers_become_options(folder):
 
 def test_a_command_ends_at_a_shell_operator_as_in_compose(folder):
     assert folder.web("""command: sh -c 'a && b' "c|d" 2>&1 && e""")["args"] == ["sh", "-c", "a && b", "c|d"]
-    assert "it ends before 2>" in folder.warnings[0]
+    assert "before 2>" in folder.warnings[0]
     assert folder.web("command: a && b", stack_file=True)["args"] == ["a", "&&", "b"]
 
 
 def test_the_host_network_has_no_aliases_and_no_ports(folder):
     found = folder.web("network_mode: host\nports: ['80:80']")
     assert (found["networks"], found["publish"]) == ([{"name": "host", "aliases": [], "driver_opts": None}], [])
-    assert folder.warnings == ["a.yml:5: services.web.ports: ignored: network_mode is host"]
+    [warning] = folder.warnings
+    assert warning.startswith("a.yml:5: services.web.ports: ignored") and "network_mode" in warning
 
 
 @pytest.mark.parametrize("stack_file", [True, False])

@@ -63,8 +63,8 @@ def test_a_label_file_counts_as_labels(tmp_path):
         ("SWARM.HTTP.ALLOW", "did you mean swarm.http.allow"),
         ("swarm.volume.scratch", "did you mean swarm.volumes.scratch"),
         ("swarm.publish.ip", "use one of swarm.publish.addresses"),
-        ("swarm.http.trusted_proxies", "setting of the cluster"),
-        ("swarm.http.router", "label of a node"),
+        ("swarm.http.trusted_proxies", "swarm_cluster"),
+        ("swarm.http.router", "swarm_node"),
     ],
 )
 def test_a_wrong_name_is_refused_under_both_keys(name, words, stack_file):
@@ -77,14 +77,14 @@ def test_a_wrong_name_is_refused_under_both_keys(name, words, stack_file):
 @pytest.mark.parametrize("kind", ["networks", "secrets", "configs"])
 def test_other_objects_cannot_have_a_label_of_a_service(kind, stack_file):
     entry = {"labels": {"swarm.http.allow": "10.0.0.1"}, **({} if kind == "networks" else {"environment": "KEY"})}
-    with pytest.raises(ComposeError, match=rf"{kind}\.x\.labels.*has no effect on a") as refusal:
+    with pytest.raises(ComposeError, match=rf"{kind}\.x\.labels.*no effect") as refusal:
         read({kind: ["x"]}, stack_file, **{kind: {"x": entry}})
     assert len(str(refusal.value).splitlines()) == 1
 
 
 def test_an_image_cannot_have_one(tmp_path):
     (tmp_path / "Dockerfile").write_text("FROM scratch\n")
-    with pytest.raises(ComposeError, match="has no effect on an image"):
+    with pytest.raises(ComposeError, match=r"swarm.http.port.*no effect.*image"):
         read({"build": {"context": ".", "labels": {"swarm.http.port": "80"}}}, folder=tmp_path)
 
 
@@ -101,12 +101,12 @@ def test_each_doubtful_label_gets_one_warning(stack_file):
 @pytest.mark.parametrize(
     ("name", "value", "key", "words"),
     [
-        ("swarm.publish.addresses", "127.0.0.1", {"ports": ["10.0.0.5:80:80"]}, "sets it to 10.0.0.5"),
-        ("swarm.task.depends_on", "cache", {"depends_on": ["db"]}, "sets it to db:running"),
+        ("swarm.publish.addresses", "127.0.0.1", {"ports": ["10.0.0.5:80:80"]}, "10.0.0.5"),
+        ("swarm.task.depends_on", "cache", {"depends_on": ["db"]}, "db:running"),
         ("swarm.task.privileged", "true", {"privileged": False}, "removes it"),
     ],
 )
 def test_a_label_that_another_key_replaces_gets_a_warning(name, value, key, words):
     assert read({"labels": {name: value}})[1] == []
     [warning] = read({"labels": {name: value}, **key})[1]
-    assert f"label {name} has no effect, because another key {words}" in warning
+    assert f"label {name}" in warning and "no effect" in warning and words in warning

@@ -31,14 +31,14 @@ def files(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("source", "path", "cause"),
     [
-        ("f", "/conf/", "change it in the project"),
-        ("f", "conf/c", "change it in the project"),
-        ("key", "/run/secrets", "change it in the project"),
-        ("conf/", "/", "change it in the project"),
-        ("f", "//dev/shm/f", "/dev is in memory"),
-        ("-", "/app/x/../cache", "/app/cache is in memory"),
-        ("app", "/", "/app/cache is in memory"),
-        ("app/.", "/app", "/app/cache is in memory"),
+        ("f", "/conf/", "project.*deploy"),
+        ("f", "conf/c", "project.*deploy"),
+        ("key", "/run/secrets", "project.*deploy"),
+        ("conf/", "/", "project.*deploy"),
+        ("f", "//dev/shm/f", "/dev .*tmpfs"),
+        ("-", "/app/x/../cache", "/app/cache .*tmpfs"),
+        ("app", "/", "/app/cache .*tmpfs"),
+        ("app/.", "/app", "/app/cache .*tmpfs"),
     ],
 )
 def test_a_target_that_the_task_would_not_see_is_refused(source, path, cause):

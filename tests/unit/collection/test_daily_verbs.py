@@ -3,6 +3,7 @@
 import base64
 import io
 import json
+import re
 import sys
 
 import pytest
@@ -36,7 +37,7 @@ async def test_start_returns_to_the_deployed_replicas_and_nothing_enters_the_his
     said = await cli("stop")
     assert replicas(cli, "web", "db") == [0, 0] and said.index("web is stopped") < said.index("db is stopped")
     assert json.loads(await cli("ls --json"))[0]["Stopped"] == ["db", "tool", "web"]
-    assert "would wait for db" in await cli("scale web=1", code=1)
+    assert re.search(r"web .*wait.* db", await cli("scale web=1", code=1))
     await cli("start web")
     assert replicas(cli, "web", "db") == [2, 1]
     assert "swarm scale tool=1" in await cli("start") and replicas(cli, "tool") == [0]
@@ -81,7 +82,7 @@ async def test_down_of_one_service_keeps_the_history_and_names_its_dependents(cl
     said = await cli("down db")
     assert "Taking down db of stack shop" in said and "web depends on db" in said
     assert await cli.history("Commit") == ["", "(only db)"]
-    assert "history is deleted: 2 entries" in await cli("down web --forget --dry-run")
+    assert re.search(r"history .*deleted.* 2 entries", await cli("down web --forget --dry-run"))
 
 
 async def test_a_stopped_service_does_not_start_beside_its_new_name(cli):
@@ -92,9 +93,10 @@ async def test_a_stopped_service_does_not_start_beside_its_new_name(cli):
     assert "--prune" in await cli("deploy pg", code=1)
     for line in ("deploy", "stop", "start"):
         await cli(line)
-    assert "pg writes to shop_a too" in await cli("scale db=1", code=1)
+    assert re.search(r"pg .*shop_a.*--prune", await cli("scale db=1", code=1))
     await cli("stop")
-    assert "writes to shop_a too" in await cli("scale db=1 pg=1", code=1) and replicas(cli, "db", "pg") == [0, 0]
+    refusal = await cli("scale db=1 pg=1", code=1)
+    assert "shop_a" in refusal and "`swarm deploy --prune`" in refusal and replicas(cli, "db", "pg") == [0, 0]
 
 
 async def test_services_that_were_deployed_with_one_volume_start_again(cli):
@@ -144,8 +146,8 @@ async def test_cp_goes_on_after_a_failure_and_names_the_replica(cli, monkeypatch
     for slot in (1, 2, 3):
         await add_task(cli, "web", TaskState.RUNNING, slot=slot)
     monkeypatch.setattr(cp, "run_docker", lambda _manager, words: int(words[-1].startswith("web2:")))
-    assert "failed for web.2; it succeeded for web.1, web.3" in await cli("cp key web:/tmp", code=1)
-    assert "in memory" in await cli("cp key web:/dev/shm", code=1)
+    assert re.search(r"failed.* web\.2\b.*succeeded.* web\.1, web\.3", await cli("cp key web:/tmp", code=1))
+    assert "tmpfs" in await cli("cp key web:/dev/shm", code=1)
 
 
 async def test_a_stop_that_times_out_names_the_services_that_still_run(cli):
@@ -163,7 +165,7 @@ async def test_a_stop_does_not_judge_the_rest_of_the_spec(cli, monkeypatch):
 
 async def test_scale_says_that_a_new_replica_gets_an_empty_volume(cli):
     await cli.deploy(1, volumes=["/cache"])
-    assert "starts with an empty /cache" in await cli("scale web=2")
+    assert "empty /cache" in await cli("scale web=2")
     assert "empty" not in await cli("scale web=1")
 
 
@@ -202,7 +204,7 @@ async def test_ps_shows_the_address_of_a_port_that_is_limited_to_one(cli, ports,
 
 async def test_the_next_deployment_starts_a_stopped_service(cli):
     await cli.deploy(1, {"db": {"image": "db"}}, depends_on=["db"])
-    assert "no new task of it starts while db is stopped" in await cli("stop db")
+    assert re.search(r"web depends on db.* stopped", await cli("stop db"))
     await cli("deploy")
     assert replicas(cli, "db") == [1]
 
@@ -212,9 +214,10 @@ async def test_what_has_no_replicas_or_one_writer_is_refused_before_any_change(c
     before = cli.spec()
     assert "`swarm stop web`" in await cli("stop", code=1)
     assert "agent is global" in await cli("scale web=0 agent=2", code=1)
-    assert "writes to volume shop_a" in await cli("scale web=2", code=1)
+    refusal = await cli("scale web=2", code=1)
+    assert "writes" in refusal and "volume shop_a" in refusal
     assert "named twice" in await cli("scale web=0 web=1", code=1)
-    assert "there is no stack typo" in await cli("-p typo stop", code=1) and cli.spec() == before
+    assert "no stack typo" in await cli("-p typo stop", code=1) and cli.spec() == before
 
 
 async def test_stop_does_not_succeed_while_a_task_may_still_write(cli):
@@ -250,7 +253,8 @@ async def test_a_key_changes_its_own_stack_and_lists_only_that(cli, ci):  # noqa
     for line in ("secret ls", "cp web:/a ."):
         assert "administrators only" in await ci(line, code=1)
     await change_grant(ci, role="view")
-    assert "needs the role deploy" in await ci("stop", code=1)
+    refusal = await ci("stop", code=1)
+    assert "role deploy" in refusal and "role view" in refusal
 
 
 def pipe(monkeypatch, data):
@@ -268,7 +272,8 @@ async def test_a_secret_is_stored_exactly_and_rotated_by_its_name(cli, monkeypat
     assert users == {"shop_key_v1": ["shop_web"], "staff": ["shop_web"]}
     assert "`swarm secret rm staff`" in await cli("secret create staff key", code=1)
     await cli("secret create staff-2 key")
-    assert "in use by shop_web" in await cli("secret rm staff-2 staff", code=1) and cli.count(Secret) == 3
+    refusal = await cli("secret rm staff-2 staff", code=1)
+    assert "in use" in refusal and "shop_web" in refusal and cli.count(Secret) == 3
     await cli.deploy(1, labels={**labels, "swarm.backup.password": "staff-2"}, volumes=["a:/a"])
     await cli("secret rm staff")
     assert "staff " not in await cli("secret ls")
@@ -301,7 +306,7 @@ async def test_a_full_name_wins_and_an_ambiguous_or_destructive_short_one_is_ref
     assert "./up means shop.up" in await cli("volume inspect ./up")
     assert "write shop_a" in await cli("volume rm a", code=1)
     said = await cli("volume import --yes a missing", code=1)
-    assert "a would be a new volume" in said and "shop_a" in said and "means" not in said
+    assert "new volume" in said and "shop_a" in said and "means" not in said
     assert "web means shop_web" in await cli("explain web")
     monkeypatch.chdir(cli.folder.parent)
     assert "means" not in await cli("explain web", code=1)

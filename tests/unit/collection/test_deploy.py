@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import io
 import json
+import re
 import runpy
 import shutil
 import subprocess
@@ -177,7 +178,7 @@ async def test_what_cannot_work_is_found_before_any_change(swarm, command, proje
 
 async def test_a_host_that_is_no_manager_is_named(command, door):
     code, output = await command()
-    assert code == 1 and f"cannot use unix://{door.path}: it is not a manager" in output
+    assert code == 1 and f"unix://{door.path}" in output and "not a manager" in output
 
 
 def test_the_endpoint_is_found_as_the_docker_cli_finds_it(project, tmp_path, monkeypatch):
@@ -212,7 +213,8 @@ def test_the_page_of_keys_is_current():
 
 
 async def test_an_image_whose_folders_cannot_be_read_gets_a_warning(upgraded, stack):
-    assert "cannot read the image of service shop_web" in str((await stack())["warnings"])
+    warnings = str((await stack())["warnings"])
+    assert "cannot read" in warnings and "shop_web" in warnings and "VOLUME" in warnings
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
@@ -229,15 +231,15 @@ async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_o
 @pytest.mark.parametrize(
     ("line", "words"),
     [
-        ("ports: ['2377:80']", "reserved for the cluster"),
-        ("ports: ['7000:80']", "already in use by service 'other'"),
+        ("ports: ['2377:80']", "reserved"),
+        ("ports: ['7000:80']", "service 'other'"),
         ("labels: [swarm.http.host=not a name]", "swarm.http.host"),
         ("labels: [swarm.task.start_within=soon]", "not a duration"),
         ("deploy: {placement: {constraints: [disk]}}", "constraint expected one operator"),
         ("healthcheck: {test: x, interval: 1us}", "less than 1ms"),
-        ("sysctls: [vm.max_map_count=1]", "belongs to the whole host"),
-        ("cpus: 64", "no host has more than 2"),
-        ("working_dir: app", "not an absolute path"),
+        ("sysctls: [vm.max_map_count=1]", "whole host"),
+        ("cpus: 64", "64 processors"),
+        ("working_dir: app", "absolute path"),
     ],
 )
 async def test_what_the_cluster_would_refuse_is_refused_with_its_line(upgraded, module, command, project, line, words):
@@ -279,7 +281,7 @@ async def test_a_deployment_that_another_client_overtakes_fails(upgraded, comman
     web["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
     await upgraded.call("POST", f"/services/shop_web/update?version={web['Version']['Index']}", web["Spec"])
     code, output = await deploying
-    assert code == 1 and "another client changed service shop_web" in output
+    assert code == 1 and re.search(r"another client .*shop_web", output)
 
 
 def test_the_deployment_does_not_import_ansible():

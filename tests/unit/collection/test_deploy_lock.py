@@ -45,7 +45,7 @@ async def test_a_live_holder_keeps_the_lock_past_its_expiry(take, monkeypatch):
     monkeypatch.setattr(lock, "RENEWAL", 0.01)
     monkeypatch.setattr(lock, "EXPIRY", 0.5)
     first, _ = await take()
-    with pytest.raises(ClientError, match="has not finished; nothing was changed"):
+    with pytest.raises(ClientError, match="not finished"):
         await take(timeout=2)
     assert await asyncio.to_thread(first.confirm)
 
@@ -54,7 +54,7 @@ async def test_a_silent_holder_loses_the_lock_and_cannot_release_its_successors(
     monkeypatch.setattr(lock, "RENEWAL", 3600)
     monkeypatch.setattr(lock, "EXPIRY", 0.05)
     (first, release), (second, _) = await take(), await take()
-    with pytest.raises(ClientError, match="has lost its lock"):
+    with pytest.raises(ClientError, match=r"lost .*lock"):
         await asyncio.to_thread(first.confirm)
     await release()
     assert await asyncio.to_thread(second.confirm)

@@ -1,5 +1,6 @@
 """The pure plan of a deployment, for a cluster that has an earlier version of the project."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -78,26 +79,26 @@ def test_services_that_share_something_of_a_host_run_where_it_is(before, after, 
 def test_a_service_that_needs_folders_of_two_hosts_is_refused():
     state = deployed({"a": on("host2", "/a"), "b": on("host3", "/b")})
     [refusal] = planned({"a": using("/a"), "b": using("/b"), "c": using("/a", "/b")}, state).refusals
-    assert "/a of s_a is on host2, but /b of s_b is on host3" in refusal
+    assert re.search(r"/a .*s_a .*host2.* /b .*s_b .*host3", refusal)
 
 
 def test_services_that_are_apart_already_keep_their_data_and_get_a_warning():
     plan = planned({"a": using("/a"), "b": using("/a")}, deployed({"a": on("host2", "/a"), "b": on("host3", "/a")}))
-    assert hosts(plan) == {} and "shares /a with a only on the same host" in plan.warnings[0]
+    assert hosts(plan) == {} and "/a with a" in plan.warnings[0] and "node.hostname" in plan.warnings[0]
 
 
 def test_an_external_volume_must_exist_and_is_used_where_it_is():
     assert hosts(planned({"a": using("outside")}, having("outside", "host3"))) == {"a": "host3"}
     state = replace(EMPTY, volume_hosts={"outside": [{"Hostname": "host3", "Error": "the host is down"}]})
     [refusal] = planned({"a": using("outside")}, state).refusals
-    assert "`swarm docker volume create outside`. Cannot ask host3: the host is down" in refusal
+    assert "`swarm docker volume create outside`" in refusal and "host3: the host is down" in refusal
 
 
 def test_options_that_cannot_reach_an_existing_volume_are_reported():
     options = {"type": "nfs", "o": "addr=192.0.2.1", "device": ":/x"}
     assert planned({"a": using("nfs")}, having("s_nfs", "host2", Options=options)).warnings == []
     [warning] = planned({"a": using("nfs")}, having("s_nfs", "host2", Options={**options, "device": ":/y"})).warnings
-    assert "s_nfs exists on host2 with another driver or other options" in warning
+    assert "s_nfs" in warning and "host2" in warning and "options" in warning
 
 
 @pytest.mark.parametrize(
@@ -128,7 +129,7 @@ def test_a_server_that_has_stopped_starts_again_but_finished_work_does_not(servi
 
 
 def test_the_user_hears_of_a_job_that_the_cluster_repeats():
-    assert "runs again whenever it ends: a." in planned({"a": {}, "b": {"restart": "always"}}).notes[0]
+    assert re.search(r"runs again.*: a\.", planned({"a": {}, "b": {"restart": "always"}}).notes[0])
     assert 'restart: "no"' in planned({"a": {}}, deployed({"a": {}}, "complete")).warnings[0]
 
 
@@ -151,13 +152,14 @@ def test_an_alias_that_two_services_had_leaves_both():
 def test_a_data_folder_is_managed_with_any_number_of_replicas_and_needs_new_agents():
     services = {"a": using("./data", replicas=2)}
     assert planned(services).services["a"].spec["Labels"]["swarm.volumes"] == "shared"
-    assert "./data needs feature level 4" in planned(services, replace(EMPTY, level=3)).refusals[0]
+    refusal = planned(services, replace(EMPTY, level=3)).refusals[0]
+    assert "./data" in refusal and "level 4" in refusal
 
 
 def test_data_that_a_changed_mount_leaves_behind_is_named():
     state = replace(deployed({"a": using("/srv")}), volumes=[{"Name": "s.old", "Hostname": "host1", "Services": []}])
     said = " ".join(planned({"a": using("./new")}, state).warnings)
-    assert "volume s.old has the data of ./old" in said and "/m0 will no longer have the data of /srv" in said
+    assert re.search(r"volume s\.old [^.]* \./old", said) and re.search(r"/m0 [^.]* /srv", said)
 
 
 def test_only_a_plain_dependency_is_met_by_a_start():
@@ -199,5 +201,5 @@ def test_the_plan_shows_that_a_mount_is_read_only():
 def test_a_drain_names_a_service_that_cannot_follow_a_shared_volume():
     services = deployed({"fixed": on("host1"), "free": {}}).all_services
     [warning] = list_pinned_guests([{"Name": "data", "Services": ["s_fixed", "s_free"]}], services)
-    assert warning.startswith("s_fixed is pinned to host1")
+    assert warning.startswith("s_fixed ") and "host1" in warning and "volume data" in warning
     assert list_pinned_guests([{"Name": "data", "Services": ["s_fixed"]}], services) == []

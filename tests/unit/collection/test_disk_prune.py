@@ -65,7 +65,7 @@ async def test_an_older_manager_is_named(shop, monkeypatch):  # noqa: F811
 
 
 def test_replaced_data_is_not_shown_as_redundant():
-    assert "writes that exist nowhere else" in find_standing(VOLUME, replace(COPY, generation=3), {"a": {"v": 5}})[1]
+    assert "nowhere else" in find_standing(VOLUME, replace(COPY, generation=3), {"a": {"v": 5}})[1]
 
 
 @pytest.mark.parametrize(

@@ -89,7 +89,7 @@ async def test_a_host_is_drained_and_activated_without_ansible(user, name):
 async def test_a_host_whose_name_is_another_hostname_is_asked_for_its_node(user, monkeypatch):
     monkeypatch.setattr(availability, "_own_id", lambda _operation, _server: SECOND)
     said = await user.run("drain third")
-    assert "third (node second) is drained. To undo it, run: swarm --cluster live host activate third" in said
+    assert "third (node second)" in said and "drained" in said and "swarm --cluster live host activate third" in said
     assert await user.drained() == ["second"]
 
 
@@ -100,8 +100,9 @@ async def test_the_advice_of_a_failed_drain_names_the_host_as_the_inventory_does
 
 
 async def test_a_dead_host_is_found_by_its_name_and_an_unknown_one_is_refused(user):
-    assert "continuing without it" in await user.run("drain third")
-    assert "neither a host of the inventory nor a node" in await user.run("drain fourth", 1)
+    assert re.search(r"log in.* third", await user.run("drain third"))
+    output = await user.run("drain fourth", 1)
+    assert "fourth" in output and "neither" in output
     assert await user.drained() == ["third"]
 
 
@@ -119,7 +120,7 @@ async def test_written_files_are_dropped_only_with_consent(user, monkeypatch, fl
 async def test_a_drain_fails_while_a_service_lacks_tasks_and_an_activation_does_not(user, module, flag, variables):
     await module("swarm_service", name="web", image="web", wait=False)
     text = await user.run(f"drain second {flag}", 1, variables)
-    assert "after 1 s" in text and "web has 0 of 1" in text and "stays drained until" in text
+    assert "after 1 s" in text and "web has 0 of 1" in text and "`swarm host activate second`" in text
     await user.run("activate second")
 
 

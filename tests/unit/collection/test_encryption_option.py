@@ -33,7 +33,8 @@ async def test_a_new_cluster_is_encrypted_if_any_host_is_public(door: Door, modu
 
 async def test_a_public_host_of_a_cluster_without_encryption_gets_a_warning(upgraded: Door, module: Module) -> None:
     told = await module("swarm_cluster", host_addresses=ADDRESSES)
-    assert told["changed"] is False and f"traffic to {PUBLIC} crosses the internet" in str(told["warnings"])
+    warnings = str(told["warnings"])
+    assert told["changed"] is False and PUBLIC in warnings and "`swarm encryption on`" in warnings
     assert not (await module("swarm_cluster", host_addresses=["10.1.1.1", "10.1.1.2"])).get("warnings")
 
 
@@ -41,7 +42,7 @@ async def test_a_host_that_cannot_encrypt_is_named_also_in_check_mode(upgraded: 
     told = await module("swarm_cluster", check=True, encryption=True)
     assert told["changed"] and "cannot encrypt" in str(told["warnings"])
     refused = await module("swarm_cluster", encryption=True, wait_timeout=0)
-    assert refused["failed"] and "install the package wireguard-go" in refused["msg"] and setting(upgraded) is None
+    assert refused["failed"] and "wireguard-go" in refused["msg"] and setting(upgraded) is None
 
 
 async def test_the_module_fails_if_the_hosts_do_not_confirm(upgraded: Door, module: Module) -> None:
@@ -49,4 +50,4 @@ async def test_the_module_fails_if_the_hosts_do_not_confirm(upgraded: Door, modu
     told = await module("swarm_cluster", check=True, encryption=True)
     assert told["diff"]["after"] == {"encryption": "on"} and setting(upgraded) is None
     late = await module("swarm_cluster", encryption=True, wait_timeout=0)
-    assert late["failed"] and "encryption is not on for all hosts" in late["msg"] and setting(upgraded) == "on"
+    assert late["failed"] and "not on" in late["msg"] and "after 0 s" in late["msg"] and setting(upgraded) == "on"

@@ -141,7 +141,7 @@ def test_an_engine_without_confirmed_live_restore_is_not_restarted(host: Host, m
     host.program("systemctl", f"cd {host.folder}\n{SCRIPTS['systemctl'].replace('true > live', 'false > live')}")
     monkeypatch.setattr(swarm_engine, "RELOAD_SECONDS", 0)
     told = host.run(options={"data-root": "/srv/docker"})
-    assert told["failed"] and "It was not restarted" in told["msg"]
+    assert told["failed"] and "live-restore" in told["msg"] and "not restarted" in told["msg"]
     assert host.log == ["reload live-restore=false"]
 
 

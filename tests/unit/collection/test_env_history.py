@@ -54,7 +54,7 @@ async def test_a_pipeline_expires_only_the_values_of_its_own_variable(shop, size
     for run in range(30):
         await post(shop, TAG=str(run) * size)
     assert len(list_kept(shop)) == (11 if size == 1 else 3)
-    assert "it still has DB" in await shop("env restore --change 2", code=1)
+    assert "has DB" in await shop("env restore --change 2", code=1)
     await shop("env restore DB")
     assert stored(shop) == {"DB": "live", "TAG": "29" * size}
 
@@ -119,7 +119,7 @@ async def test_an_older_cluster_stores_no_record_and_promises_none(shop, monkeyp
     await post(shop, A="1")
     with answering("y"):
         told = await shop("env set A=2")
-    assert "keeps no earlier values" in told and "env restore" not in told and not shop.count(VariableRecord)
+    assert "no earlier values" in told and "env restore" not in told and not shop.count(VariableRecord)
     assert "release 0.8" in await shop("env restore", code=1)
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import subprocess
 import sys
 
@@ -83,11 +84,12 @@ async def test_a_stack_asks_for_variables_in_a_call_of_its_own_only_if_it_may_ha
     store = task("env", stack="shop", variables={"PW": "{{ 'hun' ~ 'ter2' }}"})
     printed = await asyncio.to_thread(play, upgraded, tmp_path, [deploy(A="1"), store, deploy(A="$PW"), deploy(A="2")])
     calls = [part.count("Using module file") for part in printed.split("TASK [")[1:]]
-    assert calls == [1, 1, 2, 3] and "hunter" not in printed and "PW: stored, but used by no service" in printed
+    assert calls == [1, 1, 2, 3] and "hunter" not in printed and re.search(r"PW: .*no service", printed)
     assert upgraded.store.view().by_name(Service, "shop_web").spec.task_template.container_spec.env == ["A=2"]
 
 
 async def test_check_mode_works_before_the_cluster_exists(module):
     assert (await module("swarm_env_info", check=True))["variables"] == []
     assert not (await module("swarm_env", check=True, stack="shop", state="absent", exclusive=True))["changed"]
-    assert "needs either names or exclusive" in (await module("swarm_env", stack="shop", state="absent"))["msg"]
+    refusal = (await module("swarm_env", stack="shop", state="absent"))["msg"]
+    assert "state: absent" in refusal and "names" in refusal and "exclusive: true" in refusal

@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import re
 import sys
 
 import pytest
@@ -56,10 +57,10 @@ async def test_a_piped_value_keeps_every_byte_and_no_list_shows_it(shop, monkeyp
         ("KEY", b"\n", "is empty"),
         ("KEY", b"hunter\0", "NUL"),
         ("KEY", b"hunter\xff", "not UTF-8"),
-        pytest.param("KEY", b"h" * (limits.VARIABLE_VALUE.most + 1), "over the limit", id="large"),
-        ("KEY hunter", b"", "one NAME alone"),
-        ("hunter!", b"", "one NAME alone"),
-        ("A=1 COMPOSE_FILE=hunter", b"", "a setting of the machine"),
+        pytest.param("KEY", b"h" * (limits.VARIABLE_VALUE.most + 1), f"{limits.VARIABLE_VALUE.most:,}", id="large"),
+        ("KEY hunter", b"", "NAME=VALUE"),
+        ("hunter!", b"", "NAME=VALUE"),
+        ("A=1 COMPOSE_FILE=hunter", b"", "COMPOSE_FILE cannot"),
     ],
 )
 async def test_a_bad_value_is_refused_without_being_shown(shop, monkeypatch, line, data, cause):
@@ -74,7 +75,7 @@ async def test_an_import_reads_as_compose_does_and_stores_no_setting_of_compose(
     assert "+ A" in await shop("env import .env --dry-run") and stored(shop) == {}
     told = await shop("env import .env")
     assert stored(shop) == {"A": "pa$word", "B": "x\ny", "C": "pa$word!", "D": ""}
-    assert "COMPOSE_PROFILES is not stored" in told and "C refers to variables" in told
+    assert re.search(r"COMPOSE_PROFILES .*not stored", told) and re.search(r"\bC .*expanded", told)
     await shop("env import --raw " + pipe("A='a$b' # c\n"))
     assert stored(shop)["A"] == "'a$b' # c"
 
@@ -90,8 +91,8 @@ async def test_an_empty_value_and_one_from_a_second_file_need_a_flag(shop):
     (shop.folder / "a.env").write_text("A=1\nB=1")
     (shop.folder / "b.env").write_text("A=2")
     await shop("env import a.env")
-    assert "A would become empty" in await shop("env set A=", code=1)
-    assert "A was imported from another file" in await shop("env import b.env", code=1) and stored(shop)["A"] == "1"
+    assert re.search(r"\bA .*--allow-empty", await shop("env set A=", code=1))
+    assert re.search(r"\bA .*--force", await shop("env import b.env", code=1)) and stored(shop)["A"] == "1"
     await shop("env import b.env --force")
     await shop("env set B= --allow-empty")
     assert stored(shop) == {"A": "2", "B": ""}
@@ -102,9 +103,9 @@ async def test_each_stack_has_its_own_variables_which_outlast_it(shop):
     await shop("-p staging env import --from shop")
     await shop("env set -p staging A=3")
     await shop("deploy")
-    assert "The stored variables stay" in await shop("down --forget")
+    assert "`swarm env rm --all`" in await shop("down --forget")
     assert (stored(shop), stored(shop, "staging")) == ({"A": "1", "B": "2"}, {"A": "3", "B": "2"})
-    assert "has no variable C" in await shop("env rm A C", code=1) and "A" in stored(shop)
+    assert "no variable C" in await shop("env rm A C", code=1) and "A" in stored(shop)
     await shop("env rm A")
     assert "--yes" in await shop("env rm --all", code=1)
     await shop("env rm --all --yes")
@@ -117,13 +118,16 @@ async def test_each_stack_has_its_own_variables_which_outlast_it(shop):
 async def test_a_stack_can_reach_its_limits_in_one_request_but_not_pass_them(shop):
     most = {f"{number:0200}": {"Data": "x" * 300} for number in range(limits.STACK_VARIABLES.most)}
     assert (await shop.door.call("POST", f"{PATH}/shop", {"Set": most, "User": "é" * 500}))[0] == 200
-    assert "but the limit is 1,000" in await shop("env set A=1", code=1)
-    assert "size of a stack's stored variables" in await shop(f"env set {0:0200}={'x' * 50_000}", code=1)
+    refusal = await shop("env set A=1", code=1)
+    assert "limit" in refusal and "1,000" in refusal
+    refusal = await shop(f"env set {0:0200}={'x' * 50_000}", code=1)
+    assert "size" in refusal and "stored variables" in refusal
 
 
 async def test_a_value_for_one_file_does_not_replace_that_of_another_unasked(shop):
     await shop("-p shop env set LOG=debug --for a.env")
-    assert "LOG was imported from another file" in await shop("-p shop env set LOG=warn --for b.env", code=1)
+    refusal = await shop("-p shop env set LOG=warn --for b.env", code=1)
+    assert "LOG" in refusal and "--force" in refusal
     for line in ("LOG=info --for a.env", "LOG=warn --for b.env --force", "LOG=error"):
         assert "~ LOG" in await shop(f"-p shop env set {line}")
 
@@ -131,14 +135,15 @@ async def test_a_value_for_one_file_does_not_replace_that_of_another_unasked(sho
 async def test_a_new_value_names_the_variables_that_still_hold_the_former_one(shop):
     await shop("-p shop env set PW=hunter1 URL=app:hunter1@db COPY=hunter1 A=true B=true")
     told = await shop("-p shop env set PW=hunter2 A=false")
-    assert "the former value of PW is still in COPY, URL" in told and "hunter" not in told and "of A" not in told
+    assert re.search(r"former value of PW .*COPY, URL", told) and "hunter" not in told and "of A" not in told
     assert "former" not in await shop("-p shop env set URL=app:hunter2@db PW=hunter2")
     assert "former" not in await shop("-p shop env set URL=app:hunter3@db PW=hunter3")
 
 
 async def test_import_says_how_to_keep_a_reference_to_a_variable_of_the_project(shop):
     (shop.folder / "common.env").write_text("URL=app:${PW}@db")
-    assert "move the line to the service's environment" in await shop("-p shop env import common.env", code=1)
+    refusal = await shop("-p shop env import common.env", code=1)
+    assert "common.env:1: URL" in refusal and "service's environment" in refusal
 
 
 async def test_import_does_not_turn_a_template_into_text_unasked(shop):
@@ -150,4 +155,4 @@ async def test_import_does_not_turn_a_template_into_text_unasked(shop):
 
 
 async def test_set_refuses_a_name_twice(shop):
-    assert "A is given twice" in await shop("env set A=1 B=1 A=2", code=1) and not stored(shop)
+    assert re.search(r"\bA .*twice", await shop("env set A=1 B=1 A=2", code=1)) and not stored(shop)

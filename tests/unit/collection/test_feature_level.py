@@ -1,6 +1,7 @@
 """The playbooks read the feature levels of agents and clusters from files, and refuse an agent that is too old."""
 
 import json
+import re
 import tarfile
 from pathlib import Path
 
@@ -49,14 +50,14 @@ def test_the_level_of_a_hosts_cluster(tmp_path, state, installed, level):
 
 def test_one_member_decides_for_new_hosts_too(tmp_path):
     facts = {"new": {"feature_level": 0}, "member": {"feature_level": levels.CURRENT}}
-    assert f"level 2, but the cluster has level {levels.CURRENT}" in level_refusal(facts, archive(tmp_path, 2))
+    assert re.search(rf"level 2\b.*cluster.* level {levels.CURRENT}", level_refusal(facts, archive(tmp_path, 2)))
     assert level_refusal(facts, archive(tmp_path, levels.CURRENT)) == ""
     assert level_refusal({"new": facts["new"]}, archive(tmp_path, 1)) == ""
 
 
 def test_a_damaged_archive_is_named(tmp_path):
     (tmp_path / "broken.tar.gz").write_text("no archive")
-    with pytest.raises(AnsibleFilterError, match=r"cannot read the agent's archive .*broken\.tar\.gz"):
+    with pytest.raises(AnsibleFilterError, match=r"cannot read .*broken\.tar\.gz"):
         level_refusal({"member": {"feature_level": 3}}, str(tmp_path / "broken.tar.gz"))
 
 

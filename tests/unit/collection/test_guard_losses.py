@@ -1,6 +1,7 @@
 """A deployment says when a site gets fewer guards than it had, or than the files ask for."""
 
 import json
+import re
 
 import pytest
 
@@ -94,11 +95,11 @@ async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_after_a_failure(
     await stack()
     write_move(project, True, depends_on=["app"])
     output = (await command("--dry-run"))[1]
-    assert "shop_app serves a.test/admin without its guard until service shop_admin has that route" in output
+    assert re.search(r"shop_app .*a\.test/admin without .*shop_admin", output)
     assert "loses the guard" not in output
     monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr(Services, "send", refuse_new)
-    assert "shop_app has lost the guard swarm.http.routes.admin.allow at a.test/admin" in (await command())[1]
+    assert re.search(r"shop_app has lost .*swarm\.http\.routes\.admin\.allow at a\.test/admin", (await command())[1])
 
 
 @pytest.mark.parametrize(("stacks", "query", "status"), [("aa", "1", 201), ("aa", "0", 409), ("ab", "1", 409)])
@@ -150,7 +151,7 @@ async def test_a_plan_warns_if_a_third_service_gets_a_guarded_path_meanwhile(upg
     file = project / "compose.yaml"
     file.write_text(file.read_text().replace('"admin":', '"staff":'))
     output = (await command("--dry-run", "--prune"))[1]
-    assert "shop_app serves a.test/admin without its guard until service shop_staff has that route" in output
+    assert re.search(r"shop_app .*a\.test/admin without .*shop_staff", output)
 
 
 @pytest.mark.parametrize("level", [levels.V0_6, levels.V0_7])
@@ -176,4 +177,4 @@ async def test_a_label_that_an_older_agent_does_not_know_is_refused_for_its_leve
     )
     (project / "compose.yaml").write_text(GUARDED.replace("allow: 192.0.2.1", "pass_preflight: 'true'"))
     code, output = await command("--dry-run")
-    assert code and "needs feature level 5" in output and "not known" not in output
+    assert code and "level 5" in output and "not known" not in output

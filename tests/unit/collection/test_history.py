@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -98,7 +99,7 @@ async def test_only_changes_count_and_old_secrets_leave_with_their_deployments(s
     for version in (*range(KEPT + 1), KEPT):
         await shop.deploy(version)
     assert await shop.history("Kept") == [False] + [True] * KEPT and shop.count(Retired) == KEPT - 1
-    assert "the cluster keeps 2, 3, 4, 5, 6" in await shop("rollback 1", code=1)
+    assert "keeps 2, 3, 4, 5, 6" in await shop("rollback 1", code=1)
     await shop("down --forget")
     assert [shop.count(kind) for kind in (Secret, Retired, KeptService, Deployment)] == [0] * 4
 
@@ -180,20 +181,20 @@ async def test_a_missing_volume_or_image_is_refused_before_any_change(shop):
     await shop.door.store.update(lambda tx: tx.create(Volume(id="v", name="shop_a")))
     await shop.deploy(1, volumes=["a:/data"])
     shop.write("lost", volumes=["b:/data"])
-    assert "/data has the data of volume shop_a" in await shop("deploy", code=1)
+    assert re.search(r"/data .*shop_a.* shop_b.*--allow-empty", await shop("deploy", code=1))
     await shop("deploy --allow-empty")
     await shop.deploy(3, volumes=["b:/data"])
-    assert "goes back to shop_a, without the data of shop_b" in await shop("rollback 1 --dry-run")
+    assert re.search(r"/data .*shop_a.* without .*shop_b", await shop("rollback 1 --dry-run"))
     await shop.door.store.update(lambda tx: tx.delete(Volume, "v"))
-    assert "volume shop_a is gone" in await shop("rollback 1 --yes", code=1)
-    assert "no host has web:lost" in await shop("rollback 2 --yes", code=1)
+    assert re.search(r"shop_a .*gone", await shop("rollback 1 --yes", code=1))
+    assert re.search(r"no host .*web:lost", await shop("rollback 2 --yes", code=1))
     assert shop.key() == "key 3" and shop.count(Deployment) == 3
 
 
 async def test_after_down_a_service_returns_to_the_host_that_has_its_path(shop):
     await shop.door.store.update(lambda tx: tx.create(make_node("n2", "second")))
     await shop.deploy(1, volumes=["/srv:/srv"], deploy={"placement": {"constraints": ["node.hostname==second"]}})
-    assert "never deletes data" in await shop("down -v", code=1)
+    assert "`swarm volume rm`" in await shop("down -v", code=1)
     await shop("down")
     await shop.deploy(1, volumes=["/srv:/srv"])
     assert shop.spec().task_template.placement.constraints == ["node.hostname==second"]
@@ -229,7 +230,7 @@ async def lose_a_task(shop):
 async def test_down_does_not_wait_for_a_task_on_a_lost_host(shop):
     await shop.deploy(1)
     await lose_a_task(shop)
-    assert "may still run on second" in await shop("down --timeout 5") and shop.count(Secret) == 0
+    assert re.search(r"still run .*second", await shop("down --timeout 5")) and shop.count(Secret) == 0
 
 
 @pytest.mark.parametrize(
@@ -253,7 +254,7 @@ async def test_down_names_the_sites_that_lose_their_login_service(shop):
     labels = {"swarm.http.host": "a.test", "swarm.http.forward_auth": "http://shop_web/"}
     site = {"Name": "site", "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "site:1"}}}
     await shop.door.call("POST", "/services/create", site)
-    assert "service site: the route rejects all requests" in await shop("down --dry-run")
+    assert re.search(r"service site: .*rejects", await shop("down --dry-run"))
 
 
 async def test_a_rollback_stops_before_it_needs_the_volumes_of_two_hosts(shop):

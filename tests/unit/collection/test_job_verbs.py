@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+import re
 import time
 
 import pytest
@@ -76,11 +77,12 @@ async def end_task(cli, name, code, cause="exit", **seen):
 async def test_a_deploy_key_runs_a_job_and_a_view_key_lists_the_runs(cli, keyed):
     spec = cli.spec("report")
     said, task = await asyncio.gather(keyed("job run report", code=1), end_task(cli, "shop_report", 3))
-    assert "| Traceback in shop" in said and "run 1 of report on first exited with code 3" in said
+    assert "| Traceback in shop" in said and re.search(r"run 1 .*report .*first .*code 3", said)
     said, _ = await asyncio.gather(keyed("job run report"), end_task(cli, "shop_report", 0))
     assert "Run 2 succeeded" in said and cli.spec("report") == spec
     await change_grant(keyed, role="view")
-    assert "needs the role deploy" in await keyed("job run report", code=1)
+    refusal = await keyed("job run report", code=1)
+    assert "role deploy" in refusal and "role view" in refusal
     table = await keyed("job ls")
     assert task.id[:12] in table and "-02-29 01:30:00 UTC" in table
     [job] = json.loads(await keyed("job ls report --json"))
@@ -91,7 +93,7 @@ async def test_a_deploy_key_runs_a_job_and_a_view_key_lists_the_runs(cli, keyed)
 
 
 async def test_an_active_run_is_replaced_only_on_request(cli):
-    assert "is not a job" in await cli("job run web", code=1)
+    assert re.search(r"web .*not a job", await cli("job run web", code=1))
     assert "after 1 s" in await cli("job run report --timeout 1", code=1)
     assert "--replace" in await cli("job run report", code=1)
     assert "run 2" in await cli("job run report --replace --detach")
@@ -110,7 +112,7 @@ async def test_a_view_key_finds_a_cause_until_the_stack_is_forgotten(cli, keyed)
     task = await end_task(cli, "shop_web", 137, "memory-limit")
     await change_grant(keyed, role="view")
     cause = "was killed at its memory limit of 16 MiB"
-    assert f"the previous task {cause}; raise mem_limit" in await keyed("ps")
+    assert re.search(rf"previous task {cause}.*mem_limit", await keyed("ps"))
     [row] = json.loads(await keyed("ps -a --status exited --json"))
     assert row["Error"] == "task: non-zero exit (137)" and row["Cause"].startswith(cause)
     await cli("down")
@@ -140,7 +142,7 @@ async def test_the_modules_run_a_job_and_read_its_runs(cli, module):
     result, _ = await asyncio.gather(module("swarm_service", **options), end_task(cli, "shop_report", 0))
     assert result["changed"] and result["run"]["Number"] == 1
     result, _ = await asyncio.gather(module("swarm_service", **options), end_task(cli, "shop_report", 2))
-    assert result["failed"] and "exited with code 2" in result["msg"]
+    assert result["failed"] and "code 2" in result["msg"]
     report, web = (await module("swarm_service_info", runs=True, timeline=True))["services"]
     assert len(report["Runs"]) == 2 and report["Timeline"][-1]["Cause"] == "exit" and "Runs" not in web
 
@@ -150,7 +152,7 @@ async def test_a_zone_must_exist_and_needs_the_level(shop):  # noqa: F811
     assert "did you mean Europe/Berlin?" in await shop("deploy", code=1)
     await shop.door.store.update(lambda tx: tx.update(replace(tx.get(FeatureLevel, FeatureLevel.ID), level=5)))
     shop.write(1, declare_job())
-    assert "needs feature level 6" in await shop("deploy", code=1)
+    assert "level 6" in await shop("deploy", code=1)
     labels = {"swarm.backup.repository": "cluster", "swarm.backup.password": "key", "swarm.backup.schedule": SCHEDULE}
     with pytest.raises(FailedPrecondition, match="time zone"):
         read_state_plan(shop.door.store.view(), labels)

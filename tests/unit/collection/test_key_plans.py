@@ -184,7 +184,7 @@ async def test_a_key_takes_over_no_volume_whose_users_it_cannot_see(swarm_as_ci,
     text = "services: {app: {image: 'app:1', volumes: ['b:/b']}}\nvolumes: {b: {name: blog_data}}"
     (project / "compose.yaml").write_text(text)
     code, output = await swarm_as_ci("deploy --dry-run --take-over -p shop")
-    assert code == 1 and "cannot see whether" in output and "external: true" in output, output
+    assert code == 1 and "cannot see" in output and "external: true" in output, output
 
 
 async def test_following_logs_ends_when_the_key_loses_the_stack(swarm_as_ci, upgraded, monkeypatch):
@@ -202,7 +202,7 @@ async def test_following_logs_ends_when_the_key_loses_the_stack(swarm_as_ci, upg
     await until(begun.is_set)
     await change_grant(upgraded, stacks=["blog"])
     code, output = await following
-    assert code == 1 and "is for stack blog, not for shop" in output, output
+    assert code == 1 and re.search(r"access key ci .*blog.* not .*shop", output), output
 
 
 async def test_forwarding_ends_with_the_first_connection_after_the_keys_removal(swarm_as_ci, upgraded):
@@ -219,7 +219,7 @@ async def test_forwarding_ends_with_the_first_connection_after_the_keys_removal(
     await upgraded.store.update(lambda tx: tx.delete(AccessKey, "ci"))
     socket.create_connection(("127.0.0.1", port)).close()
     code, output = await forwarding
-    assert code == 1 and "error: this access key was removed" in output, output
+    assert code == 1 and "removed" in output and "`swarm access add`" in output, output
 
 
 @pytest.mark.parametrize("external", [False, True])

@@ -56,7 +56,7 @@ async def test_the_summary_for_an_access_key_is_about_its_stack_and_is_told_once
 
 async def test_an_older_manager_is_not_asked_about_one_host_instead(shop, module, monkeypatch):  # noqa: F811
     monkeypatch.setitem(CALLS, ("GET", "/swarm-agent/v1/joint-loss"), ApiCall(on_manager=""))  # answers 404
-    assert "too old for this prediction" in await shop("explain --lose all", code=1)
+    assert "too old" in await shop("explain --lose all", code=1)
     assert "too old" in (await module("swarm_loss_info", all_nodes=True))["msg"]
 
 
@@ -68,10 +68,11 @@ async def test_the_module_predicts_each_several_and_all(swarm, module):
     told = await module("swarm_loss_info", nodes=["all", "second"])
     assert told["summary"] == "Losing all and second would cost all data of volume data"
     assert "the cluster's state" in (await module("swarm_loss_info", all_nodes=True))["summary"]
-    assert "at least one node" in (await module("swarm_loss_info", nodes=[]))["msg"]
+    refusal = (await module("swarm_loss_info", nodes=[]))["msg"]
+    assert "nodes must" in refusal and "all_nodes" in refusal
 
 
 @pytest.mark.parametrize("query", ["", "?nodes=", "?nodes=a,,b", "?nodes=second&all=1"])
 async def test_a_joint_loss_needs_either_nodes_or_all(swarm, query):
     status, answer = await swarm.call("GET", f"/swarm-agent/v1/joint-loss{query}")
-    assert status == 400 and "give either nodes" in answer["message"]
+    assert status == 400 and "nodes" in answer["message"] and "all=1" in answer["message"]

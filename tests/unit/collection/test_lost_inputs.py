@@ -102,7 +102,7 @@ async def test_a_secret_that_cannot_be_compared_after_down_gets_a_warning(shop, 
     await shop("down")
     assert "may have had" not in await shop("deploy --dry-run")
     team.enter("colleague", files={"key": "dev"})
-    assert "may have had another value for the secret shop_key" in await shop("deploy")
+    assert re.search(r"may have had .*secret shop_key", await shop("deploy"))
 
 
 async def test_only_its_owner_drops_an_ignored_file_of_a_small_folder(shop, team):
@@ -112,7 +112,7 @@ async def test_only_its_owner_drops_an_ignored_file_of_a_small_folder(shop, team
     team.enter("admin", files={"conf/key": "hunter1"})
     await shop("deploy")
     team.enter("colleague")
-    assert "the file conf/key" in await refuse(shop)
+    assert "file conf/key" in await refuse(shop)
     (team.enter("admin") / "conf/key").unlink()
     await shop("deploy")
 
@@ -167,7 +167,8 @@ async def test_an_older_commit_is_allowed_only_for_the_named_services(shop, team
     await shop("deploy")
     line = f"--project-directory {folder.with_name('colleague')} deploy"
     await shop(f"{line} app --allow-older")
-    assert "Deploy the newest commit" in await refuse(shop, line)
+    refusal = await refuse(shop, line)
+    assert "newest commit" in refusal and "--allow-older" in refusal
 
 
 async def test_uncommitted_changes_of_another_checkout_get_a_warning(shop, team):
@@ -227,7 +228,7 @@ async def test_line_ends_that_git_has_converted_get_a_warning(shop, team):
     team.commit(volumes=["./run.sh:/run.sh:ro", "./run.bat:/run.bat:ro"])
     sh(team.remote.parent, "git clone -q -c core.autocrlf=true remote windows")
     team.enter("windows")
-    assert "CRLF line ends in run.sh, " in await shop("deploy")
+    assert re.search(r"CRLF .* run\.sh, .*\.gitattributes", await shop("deploy"))
 
 
 async def test_the_advised_commands_leave_no_change(shop, team):
@@ -239,7 +240,7 @@ async def test_the_advised_commands_leave_no_change(shop, team):
     for name, option in re.findall(r"`swarm env set (\w+)(.*?)`", await refuse(shop)):
         await shop(f"env set {name}=0{option}")
     told = await shop("deploy")
-    assert "no changes" in told and "base counts" not in told
+    assert "no changes" in told and "DEBUG differs in local.env" in told and "DEBUG differs in base" not in told
 
 
 async def test_a_variable_is_reported_once_even_if_its_name_is_a_word_of_another_refusal(shop, team):

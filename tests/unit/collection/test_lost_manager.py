@@ -98,7 +98,7 @@ async def test_without_another_manager_the_error_names_each_one(shop, managers):
     managers.pattern, managers.deaths = "POST /services/create", 2
     shop.write(1)
     output = await shop("deploy", code=1)
-    assert "no manager can take over" in output and f"cannot reach unix://{managers.links[1]}" in output
+    assert "no manager" in output and f"cannot reach unix://{managers.links[1]}" in output
 
 
 def test_a_write_that_arrives_late_is_not_an_error():
@@ -117,7 +117,7 @@ def service(image, mode="Replicated", replicas=1, update=""):
 
 def test_an_update_that_was_rolled_back_has_arrived_and_another_clients_change_has_not():
     assert has_taken_spec(service("a"), service("b")["Spec"], service("a", update="rollback_completed"))
-    with pytest.raises(ClientError, match="cannot tell whether service s was updated"):
+    with pytest.raises(ClientError, match=r"cannot tell .*service s\b"):
         has_taken_spec(service("a"), service("b")["Spec"], service("a", replicas=2))
 
 

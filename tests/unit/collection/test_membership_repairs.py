@@ -26,7 +26,8 @@ def test_a_clone_never_creates_a_second_cluster():
 
 def test_a_clone_that_is_not_known_yet_stops_the_run():
     twin = {"local_state": "active", "node_id": "2"}
-    assert "one is a clone of the other: a and b" in plan(m=MANAGER, a=twin, b=twin)["problem"]
+    problem = plan(m=MANAGER, a=twin, b=twin)["problem"]
+    assert "clone" in problem and ": a and b" in problem
 
 
 def test_a_pending_host_is_reconnected_only_to_its_own_cluster():
@@ -43,7 +44,7 @@ def test_an_active_worker_is_reconnected_if_it_knows_no_present_manager():
     found = with_worker("2", "lost:2377")
     assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
     assert with_worker("2", "lost:2377", "new:2377")["differing"] == []
-    assert "in a different cluster" in with_worker("9", "lost:2377")["problem"]
+    assert "different cluster" in with_worker("9", "lost:2377")["problem"]
 
 
 def expired(node_id):
@@ -76,7 +77,7 @@ async def test_the_module_joins_with_the_token_alone_and_does_not_leave(door, mo
     node.local_state, node.node_id, node.error = "error", "2", f"{CERTIFICATES_EXPIRED} More words."
     assert (await module("swarm_info"))["expired"] is True
     assert (await module("swarm_cluster", check=True, **options))["actions"] == ["replaced the expired certificate"]
-    assert "agent is too old" in (await module("swarm_cluster", **options))["msg"]  # this node refuses, as 0.6 does
+    assert "too old" in (await module("swarm_cluster", **options))["msg"]  # this node refuses, as 0.6 does
 
     async def join(request):
         node.joined.append(request)

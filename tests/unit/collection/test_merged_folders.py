@@ -2,6 +2,7 @@
 
 import copy
 import io
+import re
 import shutil
 import subprocess
 import tarfile
@@ -183,9 +184,11 @@ def test_the_closest_choice_wins_and_a_wrong_one_is_refused(world):
         world.edit(name, "2")
     assert "./www/other" in world.deploy({"www/page": "task"})
     for typo in ("./ww/page", "", "/www/page"):
-        assert "is in no merged folder" in world.deploy({typo: "task", "www": "task"})
-    assert "./www/pgae is not in the project" in world.deploy({"www/pgae": "task", "www": "project"})
-    assert "cannot keep both" in world.deploy({"./www/": "task", "www": "project"})
+        assert "no merged folder" in world.deploy({typo: "task", "www": "task"})
+    message = world.deploy({"www/pgae": "task", "www": "project"})
+    assert "./www/pgae" in message and "no conflict" in message and "--keep-task" in message
+    message = world.deploy({"./www/": "task", "www": "project"})
+    assert "./www" in message and "both" in message
     assert world.deploy({".": "task", "www/other": "project"}) == ""
     assert world.files() == {"page": "mine", "other": "2"}
 
@@ -251,7 +254,7 @@ def test_ro_frees_a_service_unless_its_volume_has_writes(world, has_written, kin
     world.services = {"web": {**WEB, "volumes": ["./www:/www:ro"]}}
     plan = world.plan()
     assert [it["Type"] for it in list_mounts(plan.services["web"].spec)] == [kind]
-    assert ("./www stays in volume s.www" in " ".join(plan.notes)) is has_written
+    assert any("./www stays" in note and "volume s.www" in note for note in plan.notes) is has_written
 
 
 def labelled(**labels):
@@ -321,7 +324,8 @@ def test_a_file_that_git_begins_to_ignore_stays_and_the_plan_names_the_others(wo
     assert world.deploy() == "" and world.files() == {"page": "2", "settings": "1", "changed by a task": "mine"}
     world.edit("new", "1")
     git("git update-index --skip-worktree www/page && rm www/page")
-    assert "the sparse checkout lacks ./www/page" in world.deploy()
+    message = world.deploy()
+    assert "sparse checkout" in message and "./www/page" in message
 
 
 @pytest.mark.parametrize("typo", ["./www/upp:/up", "/srv/up:/up"])
@@ -332,7 +336,7 @@ def test_a_mistyped_inner_folder_does_not_begin_without_its_data(world, typo):
     world.deploy()
     world.services = {"web": {**WEB, "volumes": ["./www:/www", typo]}}
     [refusal] = world.plan().refusals
-    assert "/up has the data of volume s.www/up" in refusal and "export" not in refusal
+    assert re.search(r"/up .*volume s\.www/up", refusal) and "export" not in refusal
 
 
 def test_a_merged_folder_stays_merged_after_an_older_command_has_deployed_it(world):
@@ -350,4 +354,5 @@ def test_a_silent_host_holds_back_only_a_change_of_its_folder(world, monkeypatch
     monkeypatch.setattr(world, "get", silent)
     assert world.plan().refusals == []
     world.edit("page", "2")
-    assert "host1 does not answer. Wait for it" in world.plan().refusals[0]
+    refusal = world.plan().refusals[0]
+    assert "host1" in refusal and "`swarm volume recover" in refusal

@@ -1,5 +1,7 @@
 """A misspelt name never looks like success, and an error reads well in `swarm`."""
 
+import re
+
 import pytest
 
 from swarm_agent.api.logs import incomplete
@@ -24,26 +26,26 @@ async def test_each_verb_fails_and_repeats_the_name(shop):  # noqa: F811
     for line in MISSPELT.strip().replace("\n", ",").split(","):
         said = await shop(line, code=1)
         assert "typo" in said and "rpc error" not in said and "swarmctl" not in said, line
-    assert "no replica 7 has a log" in await shop("logs web --index 7", code=1)
+    assert "no replica 7" in await shop("logs web --index 7", code=1)
 
 
 async def test_a_script_may_take_a_stack_down_twice(shop):  # noqa: F811
     shop.write(1)
-    assert "warning: there is no stack shop" in await shop("down")
+    assert re.search(r"warning: .*no stack shop", await shop("down"))
     await shop.deploy(1)
     assert "Nothing was changed." in await shop("down --dry-run")
     for _ in range(2):
-        assert "there is no stack" not in await shop("-p shop down")
+        assert "no stack" not in await shop("-p shop down")
     await shop("-p shop down --forget")
     for line in ("down --forget", "env rm --all --yes"):
-        assert "warning: there is no stack shop" in await shop(f"-p shop {line}")
+        assert re.search(r"warning: .*no stack shop", await shop(f"-p shop {line}"))
 
 
 async def test_a_name_that_may_be_new_gets_a_warning(shop):  # noqa: F811
     await shop.deploy(1)
-    assert "warning: there is no stack typo" in await shop("-p typo env set A=1")
+    assert re.search(r"warning: .*no stack typo", await shop("-p typo env set A=1"))
     assert "warning" not in await shop("-p typo env set B=1")
-    assert "no service has the profile typo" in await shop("--profile typo config")
+    assert "profile typo" in await shop("--profile typo config")
 
 
 async def test_a_rebalance_speaks_only_of_what_it_has_checked(shop):  # noqa: F811

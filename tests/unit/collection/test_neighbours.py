@@ -51,7 +51,7 @@ async def test_a_stack_that_has_the_other_name_in_its_values_stops(shop, monkeyp
         await shop("down -p staging")
     write(shop.folder, document)
     refusal = await shop("deploy -p staging", code=1)
-    assert "deploy once with COMPOSE_PROJECT_NAME=staging" in refusal and "hidden" not in refusal
+    assert "COMPOSE_PROJECT_NAME=staging" in refusal and "hidden" not in refusal
     monkeypatch.setenv("COMPOSE_PROJECT_NAME", "staging")
     await shop("deploy -p staging")
     monkeypatch.delenv("COMPOSE_PROJECT_NAME")
@@ -73,7 +73,7 @@ async def test_a_second_stack_gets_the_names_on_a_network_only_on_purpose(shop):
     await shop("deploy")
     assert re.search(r"network back\b.* db .*shop_db.*external: true", await shop("deploy -p staging", code=1))
     write(shop.folder, {**document, "services": {"web": {"image": "web"}}})
-    assert "Network back belongs to stack shop" in await shop("deploy -p blog")
+    assert re.search(r"Network back .*stack shop", await shop("deploy -p blog"))
     write(shop.folder, {**document, "networks": {"default": {"name": "back", "external": True}}})
     assert re.search(r"name db .*service shop_db", await shop("deploy -p staging"))
     write(shop.folder, document)
@@ -93,13 +93,14 @@ async def test_a_second_stack_gets_the_names_on_a_network_only_on_purpose(shop):
 async def test_a_second_stack_writes_to_a_path_only_on_purpose(shop, document):  # noqa: F811
     write(shop.folder, document)
     await shop("deploy")
-    assert "/srv/pg, as service shop_db does" in await shop("deploy -p staging", code=1)
+    refusal = await shop("deploy -p staging", code=1)
+    assert "/srv/pg" in refusal and "shop_db" in refusal and "--take-over" in refusal
     assert shop.count(Service) == 1
     db = document["services"]["db"]
     await shop("deploy -p staging --take-over")
     assert "as service shop_db does" in await shop("deploy -p staging")
     write(shop.folder, {**document, "services": {"other": db}})
-    assert "as service shop_db does" in await shop("deploy -p third")
+    assert re.search(r"/srv/pg.* shop_db", await shop("deploy -p third"))
     write(shop.folder, document)
     await shop("deploy")
 

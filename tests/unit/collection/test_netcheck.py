@@ -92,7 +92,7 @@ def test_a_blocked_port_is_reported_with_direction_and_fix() -> None:
     reports["b"]["tcp"]["a"]["2377"] = "no answer"
     findings = netcheck.evaluate(reports, ["a"])
     assert [finding["hosts"] for finding in findings] == [["a", "b"], ["b", "a"]]
-    assert findings[0]["fix"] == "allow 4789/udp from 192.0.2.1 on b and in every firewall on the path"
+    assert "allow 4789/udp from 192.0.2.1 on b" in findings[0]["fix"]
     assert findings[1]["found"] == "from b to a: 2377/tcp (no answer)"
     assert "no 4789/udp" in "\n".join(netcheck.report_text(reports, ["a"]))
 

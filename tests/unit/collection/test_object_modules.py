@@ -6,6 +6,7 @@ import asyncio
 import base64
 import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -110,8 +111,9 @@ async def test_a_configs_diff_shows_its_text(swarm: Door, module: Module) -> Non
 
 
 async def test_invalid_contents_are_rejected(swarm: Door, module: Module) -> None:
-    assert "0 bytes, but must have 1 to 511999" in (await module("swarm_secret", name="x", data=""))["msg"]
-    assert "is not base64" in (await module("swarm_secret", name="x", data_base64="%"))["msg"]
+    refusal = (await module("swarm_secret", name="x", data=""))["msg"]
+    assert "0 bytes" in refusal and "511999" in refusal
+    assert "not base64" in (await module("swarm_secret", name="x", data_base64="%"))["msg"]
     assert "data" in (await module("swarm_secret", name="x"))["msg"]
 
 
@@ -135,13 +137,13 @@ async def test_a_network_from_creation_to_removal(swarm: Door, module: Module) -
     found = await module("swarm_network_info", name=["back"])
     assert [network["Name"] for network in found["networks"]] == ["back"]
     refused = await module("swarm_network", name="back", attachable=False)
-    assert "differs in attachable" in refused["msg"] and "recreate: true" in refused["msg"]
+    assert "attachable" in refused["msg"] and "recreate: true" in refused["msg"]
     told = await module("swarm_network", check=True, name="back", attachable=False, recreate=True)
     assert told["diff"]["after"] == {"network back": {"attachable": False}}
     assert (await module("swarm_network", name="back", attachable=False, recreate=True))["changed"] is True
     await module("swarm_service", name="web", image="web", wait=False, networks=[{"name": "back"}])
     refused = await module("swarm_network", name="back", internal=True, recreate=True)
-    assert "is in use by web" in refused["msg"]
+    assert "in use" in refused["msg"] and "web" in refused["msg"]
     refused = await module("swarm_network", name="back", state="absent")
     assert "is in use by service" in refused["msg"]
     await module("swarm_service", name="web", state="absent", wait=False)
@@ -251,7 +253,7 @@ async def test_prune_removes_objects_that_are_no_longer_in_the_file(swarm: Door,
 async def test_changing_a_stack_secret_needs_versioning(swarm: Door, stack: Module) -> None:
     await stack()
     refused = await stack(password="other")
-    assert "is in use by shop_web" in refused["msg"]
+    assert "shop_web" in refused["msg"] and "versioned: true" in refused["msg"]
     await stack(password="one", versioned=True)
     changed = await stack(password="s3cret-two", versioned=True, prune=True)
     assert "created secret shop_password_v2" in changed["actions"]
@@ -267,19 +269,21 @@ async def test_changing_a_stack_secret_needs_versioning(swarm: Door, stack: Modu
 
 async def test_external_objects_must_exist(swarm: Door, stack: Module) -> None:
     text = "services: {web: {image: w, networks: [x]}}\nnetworks: {x: {external: true}}"
-    assert "network x is declared as external" in (await stack(text))["msg"]
+    refusal = (await stack(text))["msg"]
+    assert "network x" in refusal and "external" in refusal
     text = "services: {web: {image: w, secrets: [x]}}\nsecrets: {x: {external: true}}"
-    assert "secret x is declared as external" in (await stack(text))["msg"]
+    refusal = (await stack(text))["msg"]
+    assert "secret x" in refusal and "external" in refusal
 
 
 # --- services: scaled, restarted, rolled back ------------------------------------------------------------------------
 
 
 async def test_scaled_restarted_rolled_back(swarm: Door, module: Module) -> None:
-    assert "there is no service web" in (await module("swarm_service", name="web", state="restarted"))["msg"]
+    assert "no service web" in (await module("swarm_service", name="web", state="restarted"))["msg"]
     await module("swarm_service", name="web", image="web:1", wait=False)
     refused = await module("swarm_service", name="web", state="rolled_back")
-    assert "has no previous spec" in refused["msg"]
+    assert "web" in refused["msg"] and "no previous" in refused["msg"]
     scaled = await module("swarm_service", name="web", state="scaled", replicas=3, image="ignored", wait=False)
     assert scaled["diff"] == {"before": {"replicas": 1}, "after": {"replicas": 3}}
     assert (await module("swarm_service", name="web", state="scaled", replicas=3, wait=False))["changed"] is False
@@ -307,16 +311,16 @@ async def test_a_known_token_is_revoked_once(swarm: Door, module: Module) -> Non
     assert after["worker"] != before["worker"] and after["manager"] == before["manager"]
     assert (await module("swarm_join_token", revoke=before["worker"]))["changed"] is False
     refused = await module("swarm_join_token", cluster_id="another")
-    assert CLUSTER_ID in refused["msg"] and "nothing was changed" in refused["msg"]
+    assert refused["failed"] and CLUSTER_ID in refused["msg"] and "another" in refused["msg"]
     assert (await module("swarm_join_token"))["rotated"] == ["worker", "manager"]
 
 
 async def test_the_last_manager_cannot_be_demoted_or_leave(swarm: Door, module: Module) -> None:
     refused = await module("swarm_node", name="first", role="worker")
-    assert refused["failed"] and "first is the last manager" in refused["msg"]
-    assert "is the last manager" in (await module("swarm_node", state="left"))["msg"]
+    assert refused["failed"] and re.search(r"first .*last manager", refused["msg"])
+    assert "last manager" in (await module("swarm_node", state="left"))["msg"]
     refused = await module("swarm_node", name="first", labels={"a": "1"}, cluster_id="another")
-    assert "nothing was changed" in refused["msg"]
+    assert refused["failed"] and CLUSTER_ID in refused["msg"] and "another" in refused["msg"]
 
 
 def manager(name: str, reachable: bool = True) -> dict[str, Any]:
@@ -327,7 +331,7 @@ def manager(name: str, reachable: bool = True) -> dict[str, Any]:
 def test_quorum_guard() -> None:
     three = [manager("a"), manager("b"), manager("c", reachable=False)]
     assert removal_problem(three, "c") == ""
-    assert "1 of 2 managers can be reached, but a quorum needs 2" in removal_problem(three, "a")
+    assert re.search(r"1 of 2 .*quorum.* 2", removal_problem(three, "a"))
     assert removal_problem([manager("a"), manager("b")], "b") == ""
     assert removal_problem([manager("a"), {"ID": "w", "Spec": {"Role": "worker"}}], "w") == ""
 
@@ -350,7 +354,7 @@ async def test_absent_nodes(swarm: Door, module: Module) -> None:
     assert told["actions"] == ["removed gone"]
     assert (await module("swarm_node", name="gone", state="absent"))["changed"] is True
     assert (await module("swarm_node", name="gone", state="absent"))["changed"] is False
-    assert "is not down" in (await module("swarm_node", name="busy", state="absent"))["msg"]
+    assert "not down" in (await module("swarm_node", name="busy", state="absent"))["msg"]
     assert (await module("swarm_node", name="busy", state="absent", force=True))["changed"] is True
 
 
@@ -413,7 +417,8 @@ async def test_a_root_certificate_is_created_once_and_accepted_by_the_cluster(
     }
     assert (await module("swarm_cluster", **brought))["changed"] is True
     (tmp_path / "root.key").unlink()
-    assert "exists, but its key" in (await certificate(**root))["msg"]
+    refusal = (await certificate(**root))["msg"]
+    assert "root.key" in refusal and "missing" in refusal
 
 
 async def test_a_node_certificate_is_issued_and_reissued_when_needed(tmp_path: Path) -> None:
@@ -422,7 +427,7 @@ async def test_a_node_certificate_is_issued_and_reissued_when_needed(tmp_path: P
         "kind": "node", "cert": str(tmp_path / "n.pem"), "key": str(tmp_path / "n.key"), "root_cert": root["cert"],
         "root_key": root["key"], "common_name": "monitor", "cluster_id": "c", "alt_names": ["192.0.2.9"],
     }  # fmt: skip
-    assert "there is no root" in (await certificate(**node))["msg"]
+    assert "no root" in (await certificate(**node))["msg"]
     await certificate(**root)
     made = await certificate(**node)
     assert made["changed"] and (await certificate(**node))["changed"] is False

@@ -257,7 +257,7 @@ async def test_a_mounted_dot_env_loses_nothing_that_was_never_stored(shop, team)
     await shop("deploy")
     assert read_mounted(shop) == {"PW": "hunter\n1", "LOG": "debug"}
     team.enter("pipeline")
-    assert "would lose PW" in await refuse(shop)
+    assert "lose PW" in await refuse(shop)
 
 
 async def test_the_diff_of_the_module_hides_a_written_env_file(shop, team, module):
@@ -332,7 +332,8 @@ async def test_a_second_project_can_mount_the_volume_that_the_warning_names(shop
     )
     volume = name_folder_volume("blog", "../uploads")
     shop.write(1, volumes=["../uploads:/u"])
-    assert "which only this stack has" in await shop("-p blog deploy")
+    output = await shop("-p blog deploy")
+    assert "only this stack" in output and "external: true" in output
     await shop.door.store.update(lambda tx: tx.all(Volume) or tx.create(Volume(id="v", name=volume)))
     web, uploads = {"image": "web", "volumes": ["uploads:/u"]}, {"external": True, "name": volume}
     (shop.folder / "compose.yaml").write_text(json.dumps({"services": {"web": web}, "volumes": {"uploads": uploads}}))

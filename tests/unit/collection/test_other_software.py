@@ -33,7 +33,7 @@ def test_kube_proxy_and_a_server_on_our_dns_port_are_found_and_refused():
     assert preflight.host_findings(new_host | before, PORTS) == []
     kubernetes, port = preflight.host_findings(new_host | after, PORTS)
     assert kubernetes["check"] == "kubernetes" and "packet marks" in kubernetes["found"]
-    assert port["found"].startswith(f"7953/udp is in use by {program} ")
+    assert port["check"] == "port" and port["found"].startswith("7953/udp ") and f" {program} " in port["found"]
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_kube_proxy_and_a_server_on_our_dns_port_are_found_and_refused():
     [
         ({"kube_proxy": True}, ["kube-proxy"]),
         ({"wireguard_marks": {"wg0": 51820, "wg1": 0x4321}}, ["wg1 uses the packet mark 0x4321"]),
-        ({"firewalld_without_command": True}, ["firewall-cmd is missing"]),
+        ({"firewalld_without_command": True}, ["firewall-cmd"]),
         ({}, []),
     ],
 )

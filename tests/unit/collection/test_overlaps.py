@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.filter.subnets import subnet_report
@@ -52,20 +53,20 @@ def test_cloud_hosts_pass_with_the_default_pool():
 def test_a_new_clusters_ingress_must_not_cut_off_a_host_that_joins_later():
     findings, warnings = checked(["10.0.0.0/16"], one=host(manager=True), two=host(*CLOUD))
     [finding] = findings.pop("two")
-    assert "10.0.0.0/24 of network ingress would overlap the DNS server 10.0.0.2 (/etc/resolv.conf)" in finding["found"]
+    assert re.search(r"10\.0\.0\.0/24 .*ingress would .* 10\.0\.0\.2 \(/etc/resolv\.conf\)", finding["found"])
     assert "swarm_cluster_address_pools" in finding["fix"] and not findings and not warnings
 
 
 def test_a_pool_inside_a_route_is_a_warning():
     findings, [warning] = checked(["10.0.8.0/21"], one=host(*CLOUD, manager=True))
-    assert not findings and "would overlap the route 10.0.0.0/16" in warning and "address_pools" in warning
+    assert not findings and "would overlap" in warning and "route 10.0.0.0/16" in warning and "address_pools" in warning
 
 
 def test_an_overlap_stops_a_new_host_but_not_a_member():
     member = host(*CLOUD, manager=True, overlays={"10.0.0.0/24": "ingress"})
     findings, [warning] = checked(old=member, new=host(*CLOUD))
     assert list(findings) == ["new"] and "network rm ingress" in findings["new"][0]["fix"]
-    assert warning.startswith("old: the subnet 10.0.0.0/24 of network ingress overlaps the DNS server 10.0.0.2")
+    assert re.match(r"old: .*10\.0\.0\.0/24 .*ingress overlaps .* 10\.0\.0\.2", warning)
 
 
 @pytest.mark.parametrize(("subnet", "refused"), [("10.0.1.8/29", True), ("10.0.0.0/24", False)])

@@ -1,6 +1,7 @@
 """A stack belongs to one project, its volumes belong to it, and its history says what was deployed."""
 
 import json
+import re
 
 import pytest
 
@@ -77,9 +78,8 @@ async def test_another_repository_needs_a_flag_also_after_down(shop, tmp_path, m
     await shop("deploy")
     monkeypatch.chdir(repository(tmp_path / "b", "git@git.test:team/b") / "deploy")
     for line in ("deploy", "deploy --dry-run", "down", "restart", "rollback"):
-        assert "from deploy in git.test/team/a, but these files come from deploy in git.test/team/b" in await shop(
-            line, 1
-        )
+        output = await shop(line, 1)
+        assert re.search(r"deploy in git\.test/team/a\b.* deploy in git\.test/team/b", output)
     await shop("down -p deploy")
     assert "--take-over" in await shop("deploy", code=1)
     await shop("deploy --take-over")
@@ -165,7 +165,8 @@ async def test_a_second_stack_gets_a_volume_only_on_purpose(shop):  # noqa: F811
     assert "belongs to" not in await shop("deploy -p staging")
     shared = {**DATABASE["services"]["db"], "labels": {"swarm.volumes": "shared"}}
     write(shop.folder, {**DATABASE, "services": {"db": shared}})
-    assert "both stacks use its data" in await shop("deploy -p third")
+    output = await shop("deploy -p third")
+    assert "pgdata" in output and "both stacks" in output
     write(shop.folder, DATABASE)
     assert "belongs to" not in await shop("deploy")
 
@@ -174,7 +175,7 @@ async def test_a_volume_keeps_its_stack_without_services(shop):  # noqa: F811
     labels = {"com.docker.stack.namespace": "shop"}
     await shop.door.store.update(lambda tx: tx.create(Volume(id="v", name="pgdata", labels=labels)))
     write(shop.folder, DATABASE)
-    assert "volume pgdata belongs to stack shop." in await shop("deploy -p staging", code=1)
+    assert re.search(r"volume pgdata .*stack shop\.", await shop("deploy -p staging", code=1))
     await shop("deploy")
 
 
@@ -182,7 +183,7 @@ async def test_a_service_of_another_stack_with_the_same_full_name_is_refused(sho
     write(shop.folder, {"services": {"eu_web": {"image": "web"}}})
     await shop("deploy")
     write(shop.folder, {"services": {"web": {"image": "web"}}})
-    assert "service shop_eu_web belongs to stack shop" in await shop("deploy -p shop_eu", code=1)
+    assert re.search(r"service shop_eu_web .*stack shop\b", await shop("deploy -p shop_eu", code=1))
 
 
 async def test_stacks_that_give_a_secret_one_name_each_have_their_own(shop):  # noqa: F811
@@ -269,7 +270,7 @@ async def test_a_take_over_from_outside_of_git_says_that_the_check_ends(shop, tm
     monkeypatch.chdir(repository(tmp_path / "a") / "deploy")
     await shop("deploy")
     sh(tmp_path, "rm -rf a/.git")
-    assert "accepts files from anywhere" in await shop("deploy --take-over")
+    assert "from anywhere" in await shop("deploy --take-over")
 
 
 async def test_a_stack_without_a_source_warns_about_an_unknown_commit(shop, tmp_path, monkeypatch):  # noqa: F811
@@ -279,4 +280,4 @@ async def test_a_stack_without_a_source_warns_about_an_unknown_commit(shop, tmp_
     monkeypatch.chdir(tmp_path / "a/deploy")
     assert "another project" not in await shop("deploy --dry-run")
     monkeypatch.chdir(repository(tmp_path / "b") / "deploy")
-    assert f"commit {commit}, which these files do not descend from" in await shop("deploy --dry-run")
+    assert re.search(rf"commit {commit}.*another project", await shop("deploy --dry-run"))

@@ -86,7 +86,8 @@ def test_a_python_without_an_archive_is_rejected_with_advice(tree: Path) -> None
     refused = agent_for(tree, "3.99")
     assert (
         refused.returncode != 0
-        and "no agent for Python 3.99" in refused.stderr
+        and "no agent" in refused.stderr
+        and "Python 3.99" in refused.stderr
         and "swarm_agent_archive" in refused.stderr
     )
 

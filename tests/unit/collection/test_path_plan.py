@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -121,8 +122,8 @@ def without(kind: str) -> dict[str, Any]:
 def test_a_lost_port_names_the_hosts_and_whose_firewall_drops_it() -> None:
     [own], [providers] = (judged(without("vxlan"), seen)["problems"] for seen in (["4789/udp"], []))
     assert own.startswith("c (192.0.2.3) does not get 4789/udp from a, b.")
-    assert "its own firewall (ufw)" in own and "fix: on c, allow 4789/udp from 192.0.2.1, 192.0.2.2" in own
-    assert "provider's firewall or security group, allow 4789/udp from 192.0.2.1, 192.0.2.2 to c" in providers
+    assert "own firewall (ufw)" in own and "fix: on c, allow 4789/udp from 192.0.2.1, 192.0.2.2" in own
+    assert "provider" in providers and "allow 4789/udp from 192.0.2.1, 192.0.2.2 to c" in providers
 
 
 def test_check_mode_passes_only_what_a_real_run_would_open() -> None:
@@ -148,8 +149,8 @@ def test_nat_is_named_from_the_source_that_others_see_and_from_the_address_of_ss
     reports["a"]["tcp"]["c"]["7946"] = reports["b"]["tcp"]["c"]["7946"] = "no answer"
     reports["a"]["heard"]["c"]["sources"] = [C]
     seen, unreached = judged(reports, [], outside=C)["problems"]
-    assert f"c (192.0.2.3) is behind NAT: its packets reach a from {C}" in seen
-    assert f"c is behind NAT: you reach it at {C}" in unreached
+    assert "c (192.0.2.3)" in seen and "NAT" in seen and f"a from {C}" in seen
+    assert re.search(rf"\bc .*NAT.* {C}", unreached)
 
 
 def test_packets_that_never_leave_a_host_are_blamed_on_its_own_firewall() -> None:
@@ -172,4 +173,4 @@ def test_an_address_that_another_host_has_too_is_not_offered() -> None:
     reports["c"]["on_link"] = reports["a"]["on_link"] = reports["b"]["on_link"] = {"a": [], "b": [], "c": []}
     hosts = host("a", "192.0.2.1", "10.88.0.1"), host("b", "192.0.2.2"), host("c", "192.0.2.3", "10.88.0.1", "10.0.0.3")
     found = path_findings(reports, plan(*hosts), {it["hostname"]: it for it in hosts})
-    assert "another of its addresses (10.0.0.3)" in found["problems"][0]
+    assert "(10.0.0.3)" in found["problems"][0] and "swarm_cluster_address" in found["problems"][0]

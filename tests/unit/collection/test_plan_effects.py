@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import json
+import re
 import sys
 from types import SimpleNamespace
 
@@ -142,7 +143,7 @@ async def deploy_without_room(shop, monkeypatch, **settings):
 
 
 async def test_a_new_service_without_room_is_scaled_down_until_the_next_deployment(shop, monkeypatch):
-    assert "shop_web was scaled to 0" in await deploy_without_room(shop, monkeypatch)
+    assert re.search(r"shop_web .*scaled to 0", await deploy_without_room(shop, monkeypatch))
     assert shop.spec().mode.replicated.replicas == 0
     await shop("deploy")
     assert shop.spec().mode.replicated.replicas == 1

@@ -1,5 +1,7 @@
 """A plan has the warnings that the cluster would give after the change."""
 
+import re
+
 import pytest
 
 from swarm_client.deploy import run
@@ -86,6 +88,4 @@ async def test_a_plan_that_stops_a_login_service_names_its_sites(write, stack, c
     write(running)
     await stack()
     write(running.replace("login:1,", "login:1, scale: 0,"))
-    assert (
-        "shop_app: the route rejects all requests: service shop_login has 0 replicas" in (await command("--dry-run"))[1]
-    )
+    assert re.search(r"shop_app: .*rejects all requests.*shop_login .*0 replicas", (await command("--dry-run"))[1])

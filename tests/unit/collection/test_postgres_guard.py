@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 
 import pytest
 
@@ -106,8 +107,8 @@ async def test_changes_that_keep_a_database_pass(live):
     await live.deploy("own:17.1")
     await live.deploy("own:17", "a:/db", environment={"PGDATA": "/db"})
     make_database(live.volumes / "shop_b", 17)
-    assert "would switch to" in await live.deploy("own:17", f"b:{DATA}")
-    assert "this image upgrades" in await live.deploy("own:auto", f"b:{HOME}")
+    assert re.search(r"switch .*shop_b.* without .*shop_a", await live.deploy("own:17", f"b:{DATA}"))
+    assert "image upgrades" in await live.deploy("own:auto", f"b:{HOME}")
 
 
 async def test_an_upgrading_image_finds_old_data_only_at_the_top_of_its_mount(host):
@@ -118,13 +119,13 @@ async def test_an_upgrading_image_finds_old_data_only_at_the_top_of_its_mount(ho
 
 async def test_an_upgrading_image_finds_old_data_in_a_host_path(host):
     await host.deploy("own:17", f"/srv/db:{DATA}")
-    assert "this image upgrades" in await host.deploy("own:auto", f"/srv/db:{HOME}")
+    assert "image upgrades" in await host.deploy("own:auto", f"/srv/db:{HOME}")
 
 
 @pytest.mark.parametrize(("image", "version"), [("own:18", 18), ("own:auto", 16)])
 async def test_the_database_of_an_abandoned_upgrade_does_not_replace_the_live_one(live, image, version):
     make_database(live.volumes / "shop_b/18/docker", version)
-    assert "without what PostgreSQL 17 wrote" in await live.deploy(image, f"b:{HOME}", code=1)
+    assert re.search(r"without .*PostgreSQL 17 .*shop_a", await live.deploy(image, f"b:{HOME}", code=1))
 
 
 async def test_the_volume_decides_and_not_the_deployed_image(host):
@@ -164,7 +165,7 @@ async def test_a_kept_folder_is_found_again_although_no_host_has_the_image(host)
 
 async def test_a_dry_run_pulls_nothing_and_says_what_it_cannot_know(live):
     assert "would start empty" in await live.deploy("postgres:18", flags="--dry-run", code=1)
-    assert "is not checked until" in await live.deploy("own:18", flags="--dry-run")
+    assert re.search(r"PostgreSQL .*not checked", await live.deploy("own:18", flags="--dry-run"))
     [digest] = live.images
     assert "hunter" not in str(await live.swarm.door.call("GET", f"/swarm-agent/v1/images?name=own:17@{digest}"))
 
@@ -177,7 +178,7 @@ async def test_the_deployed_spec_stands_in_for_data_that_cannot_be_read(host, mo
         await host.deploy(image, f"{source}:{DATA}", command="pg_dump")
     await host.deploy("own:17", f"{source}:{DATA}", command="-c fsync=on")
     told = await host.deploy("own:16", f"{source}:{DATA}", code=1)
-    assert "16 cannot open" in told and "assumed from the deployed image" in told
+    assert "16 cannot open" in told and "deployed image" in told
 
 
 async def test_an_access_key_gets_the_same_answers(live, ci):  # noqa: F811

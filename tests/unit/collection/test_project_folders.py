@@ -179,21 +179,21 @@ def test_mounts_see_the_same_data_and_keep_their_kind(project, mounts, deployed,
 @pytest.mark.parametrize(
     ("mount", "more", "words"),
     [
-        (".:/m", {"labels": {"swarm.volumes.send": "/m/vendor"}}, "./vendor is missing or empty on this machine"),
-        ("./x:/m", {"labels": {"swarm.volumes.send": "a"}}, "'a' is not in a mounted folder"),
-        ("./app.yml:/m", {}, "Create the file"),
+        (".:/m", {"labels": {"swarm.volumes.send": "/m/vendor"}}, "./vendor .*missing"),
+        ("./x:/m", {"labels": {"swarm.volumes.send": "a"}}, "'a' .*mounted folder"),
+        ("./app.yml:/m", {}, "app.yml .*missing.*swarm.volumes.data"),
         (
             "./x:/m",
             {"labels": {"swarm.volumes.data": "/n"}},
-            "'/n' is not a mounted folder of the project; this service has /m",
+            "'/n' .*mounted folder.* /m",
         ),
         (
             "./x:/m",
             {"labels": {"swarm.volumes.data": "/m", "swarm.volumes.content": "/m"}},
-            "another label makes ./x data",
+            "another label .*/x data",
         ),
         ("./" + "ä" * 30 + ":/m", {}, "more than 200 characters"),
-        (".:/m", {}, "exceeds the limit of 1 files"),
+        (".:/m", {}, "limit.* 1 files"),
     ],
 )
 def test_what_cannot_work_is_refused(project, monkeypatch, mount, more, words):

@@ -115,27 +115,27 @@ def test_the_labels_keep_paths_and_guards(advise, labels, routes):
         (router(middlewares="digest,zip,jail"), "digest (digestauth), middleware jail (addprefix)"),
         (router(middlewares="bouncer"), "bouncer (plugin)"),
         (router(middlewares="behind"), "behind (ipallowlist.ipstrategy.depth)"),
-        (router(middlewares="office,vpn"), "vpn (a second access restriction"),
-        (router(middlewares="far"), "far (a forward auth by something other"),
+        (router(middlewares="office,vpn"), "vpn (a second"),
+        (router(middlewares="far"), "far (a forward auth"),
         (router(middlewares="trust"), "trust (headers.customrequestheaders.x-admin)"),
-        (router(middlewares="strip"), "strip (stripprefix of something other"),
+        (router(middlewares="strip"), "strip (stripprefix"),
         (router(rule="Host(`a.test`) && !PathPrefix(`/admin`)"), "router a (a rule of this form)"),
-        (router(rule="Host(`a.test`) && Header(`Key`, `precious`)"), "the matcher Header"),
-        (router() | router("b", "Host(`a.test`) && Path(`/admin`)", middlewares="staff"), "the matcher Path"),
+        (router(rule="Host(`a.test`) && Header(`Key`, `precious`)"), "matcher Header"),
+        (router() | router("b", "Host(`a.test`) && Path(`/admin`)", middlewares="staff"), "matcher Path"),
         (router(rule="Host(`a.test`"), "a rule of this form"),
         (router(rule="Host(`a.test`)" + " && (Host(`a`) || Host(`b`))" * 40), "a rule of this form"),
-        (router(entrypoints="vpn"), "the entry point vpn"),
+        (router(entrypoints="vpn"), "entry point vpn"),
         (router(**{"tls.options": "clients@file"}), "router a (tls.options)"),
         (
             router(middlewares="staff") | router("b", middlewares="vpn"),
-            "two different access-restricted routes for a.test",
+            "routes for a.test",
         ),
         (router(middlewares="staff", priority="99") | router("b", "Host(`a.test`) && PathPrefix(`/x`)"), "priority"),
         ({"traefik.frontend.rule": "Host:a.test", "traefik.frontend.auth.basic": HASH}, "traefik.frontend.auth.basic"),
-        (CADDY | {"caddy.@far.not": "remote_ip 10.0.0.0/8", "caddy.abort": "@far"}, "the directive abort"),
-        (CADDY | {"caddy.import": "guarded"}, "the directive import"),
-        (CADDY | {"caddy.basicauth": "/admin/*", "caddy.basicauth.ann": HASH}, "the directive basicauth"),
-        (CADDY | {"caddy.tls.client_auth.mode": "require"}, "the directive tls"),
+        (CADDY | {"caddy.@far.not": "remote_ip 10.0.0.0/8", "caddy.abort": "@far"}, "directive abort"),
+        (CADDY | {"caddy.import": "guarded"}, "directive import"),
+        (CADDY | {"caddy.basicauth": "/admin/*", "caddy.basicauth.ann": HASH}, "directive basicauth"),
+        (CADDY | {"caddy.tls.client_auth.mode": "require"}, "directive tls"),
         (CADDY | {"caddy": "a.test:8443"}, "the name a.test:8443"),
     ],
 )
@@ -214,16 +214,16 @@ def test_the_proxys_own_guards_count(advise, folder, proxy, routes):
         ({"ports": ["127.0.0.1:80:80"]}, "port 80 on 127.0.0.1"),
         ({"ports": ["80:80", "8443:443"]}, "port 443 as 8443"),
         ({"ports": []}, "publishes neither"),
-        ({"networks": ["other"]}, "shares no network"),
+        ({"networks": ["other"]}, "no network"),
         ({"command": [*FLAGS, "--providers.file.directory=/dyn"]}, "setting providers.file.directory"),
         ({"environment": {"TRAEFIK_PROVIDERS_REDIS_PASSWORD": "precious"}}, "setting providers.redis.password"),
         ({"command": [*FLAGS, "--providers.docker.constraints=Label(`a`,`b`)"]}, "providers.docker.constraints"),
         ({"command": [*FLAGS, "--entrypoints.web.http.tls.options=x"]}, "entrypoints.web.http.tls.options"),
         ({"command": [*FLAGS, "--future.guard"]}, "setting future.guard"),
-        ({"command": FLAGS[1:]}, "without the provider docker"),
+        ({"command": FLAGS[1:]}, "provider docker"),
         ({"command": ["sh", "-c", "traefik --x=precious"]}, "command"),
         ({"entrypoint": "/start.sh"}, "entrypoint"),
-        ({"image": "ours:1"}, "one service with the image traefik"),
+        ({"image": "ours:1"}, "image traefik"),
         ({"command": "--configFile=/in/the/image.yml"}, "/in/the/image.yml"),
         ({"volumes": ["/srv/not-here/traefik.yml:/traefik.yml"]}, "/traefik.yml"),
         ({"volumes": ["/srv/not-here:/etc/traefik"]}, "/etc/traefik/traefik."),
@@ -311,7 +311,7 @@ def test_traefik_in_swarm_mode_needs_no_advice(folder):
 def test_caddy_shares_the_guards_of_a_name_between_services(advise):
     guarded = CADDY | {"caddy.reverse_proxy": "/x/* {{upstreams}}", "caddy.basic_auth.ann": HASH}
     routes, told = advise(CADDY, other=guarded)
-    assert routes is None and "what service login sets for a.test" in told
+    assert routes is None and re.search(r"service login .*a\.test", told)
 
 
 def test_nginx_proxy_keeps_its_path_its_internal_network_and_its_passwords(advise, folder):

@@ -1,6 +1,7 @@
 """A mount that $PWD leads out of the project's folder never becomes a path of the hosts without a word."""
 
 import json
+import re
 
 import pytest
 
@@ -65,7 +66,7 @@ async def test_a_deployed_mount_stays_with_a_warning_also_after_down(shop, write
     write(f"{shop.folder}/conf:/c")
     await shop(DEPLOY)
     write("${PWD}/conf:/c", user="7")
-    assert "The service keeps that path on the hosts" in await shop(DEPLOY)
+    assert re.search(r"/conf.* keeps .*hosts", await shop(DEPLOY))
     await shop("-f deploy/compose.yaml down")
-    assert "The service keeps that path on the hosts" in await shop(DEPLOY)
+    assert re.search(r"/conf.* keeps .*hosts", await shop(DEPLOY))
     assert binds(shop) == [f"{shop.folder}/conf"]

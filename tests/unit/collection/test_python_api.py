@@ -78,15 +78,15 @@ async def test_prune_removes_what_the_named_files_lack(upgraded, shop, deploy):
         ("", {"files": [""]}, "files is empty"),
         ("", {"prune": "false"}, "prune must be"),
         ("", {"dry_run": ""}, "dry_run must be"),
-        ("", {"timeout": "30"}, "timeout must be"),
-        ("", {"variables": {"VERISON": "2"}}, "do not use the variable VERISON"),
-        ("", {"variables": {"VERSION": "a\0"}}, "must be strings"),
+        ("", {"timeout": "30"}, "timeout .*number"),
+        ("", {"variables": {"VERISON": "2"}}, "variable VERISON"),
+        ("", {"variables": {"VERSION": "a\0"}}, "NUL.*: VERSION"),
         ("", {"name": ""}, "name is empty"),
         ("", {"name": "Shop"}, "lower-case"),
-        ("", {"name": Path("shop")}, "name must be a string"),
-        ("", {"files": "compose.yaml"}, "must be a list"),
+        ("", {"name": Path("shop")}, "name .*string.*Path"),
+        ("", {"files": "compose.yaml"}, "files .*list"),
         ("", {"files": ["missing.yaml"]}, "cannot read"),
-        ("", {"variables": {"VERSION": None}}, "must be strings.*: VERSION"),
+        ("", {"variables": {"VERSION": None}}, "strings.*: VERSION"),
         ("", {"timeout": 0}, "timeout"),
     ],
 )
@@ -105,7 +105,7 @@ def test_an_empty_target_does_not_mean_the_default_cluster(argument):
 @pytest.mark.parametrize("argument", ["host", "cluster"])
 def test_a_path_is_no_target(argument):
     with (
-        pytest.raises(swarm_client.ClientError, match="must be a string"),
+        pytest.raises(swarm_client.ClientError, match=rf"{argument} .*string.*Path"),
         swarm_client.connect(**{argument: Path("a")}),
     ):
         pass

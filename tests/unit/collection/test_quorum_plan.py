@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -63,29 +64,29 @@ def test_a_higher_term_beats_a_longer_log_and_a_worker_that_only_a_survivor_reac
 @pytest.mark.parametrize(
     ("reports", "text"),
     [
-        ({"h1": manager(1), "h2": manager(2, has_leader=True)}, "has a quorum, as h2 confirms"),
+        ({"h1": manager(1), "h2": manager(2, has_leader=True)}, "quorum.* h2"),
         ({"h1": manager(1), "h6": host(6, has_leader=True)}, "h6 has a leader"),
-        ({"h1": manager(1, observed(2, Presence.AGENT, position(2, has_leader=True)))}, "h2 answers another manager"),
-        ({"h1": manager(1, observed(2, Presence.AGENT, position(2, index=51)))}, "may have a newer state than h1"),
-        ({"h1": manager(1, observed(2, Presence.AGENT))}, "may have a newer state than h1"),
-        ({"h1": manager(1), "h2": manager(2, observed(3, Presence.AGENT, position(3)))}, "a majority of the managers"),
+        ({"h1": manager(1, observed(2, Presence.AGENT, position(2, has_leader=True)))}, "h2 .*another manager.*quorum"),
+        ({"h1": manager(1, observed(2, Presence.AGENT, position(2, index=51)))}, "h2 .*newer state.* h1"),
+        ({"h1": manager(1, observed(2, Presence.AGENT))}, "h2 .*newer state.* h1"),
+        ({"h1": manager(1), "h2": manager(2, observed(3, Presence.AGENT, position(3)))}, "majority.*2377/tcp"),
         ({"h1": manager(1), "h2": host(2, state="locked", node_id="")}, "h2 is locked"),
         ({"h1": manager(1), "h2": host(2, state="stopped", node_id="")}, "systemctl start swarm-agent"),
         ({"h1": host(1, state="old")}, "--force-new-cluster"),
-        ({"h1": manager(1), "h6": host(6, cluster_id="other")}, "not all in the same cluster"),
-        ({"h6": host(6)}, "only a state backup"),
+        ({"h1": manager(1), "h6": host(6, cluster_id="other")}, "same cluster.*h6"),
+        ({"h6": host(6)}, "state backup.*swarm_backup_key_file"),
         (
             {
                 "h1": manager(1, has_leader=True, recovery=recovery(2, finished=False)),
                 "h2": manager(2, has_leader=True),
             },
-            "h2 still leads the cluster as it was before",
+            "h2 .*leads.*recovery",
         ),
     ],
 )
 def test_refusals(reports, text):
     found = make_plan(reports, ADDRESSES)
-    assert not found["action"] and text in found["refusals"][0]
+    assert not found["action"] and re.search(text, found["refusals"][0])
 
 
 @pytest.mark.parametrize(
@@ -116,7 +117,7 @@ def test_a_reinstalled_host_stays_in_the_inventory_and_a_machine_without_an_agen
     found = make_plan({"h1": manager(1, observed(3, Presence.MACHINE)), "h2": empty}, ADDRESSES)
     assert "n2" in found["lost"] and "h2" not in found["lost_hosts"]
     text = "\n".join(found["lines"])
-    assert "h2 runs, but is no longer a member" in text and "a machine answers at 10.0.0.3" in text
+    assert re.search(r"h2 runs.*site\.yml", text) and re.search(r"10\.0\.0\.3.*no agent", text)
 
 
 def test_the_consent_does_not_cover_a_host_that_was_lost_after_it():
@@ -175,7 +176,4 @@ def test_a_node_waits_for_its_replacement_if_no_survivor_can_take_its_volume(fie
 def test_the_plan_names_a_newer_backup_that_only_lost_hosts_have():
     volume = VolumeAtRisk(name="data", node_id="n3", last_time=rfc3339(NOW * SECOND), last_hosts=["h2", "h3"], **BACKUP)
     text = "\n".join(make_plan({"h1": manager(1, volumes=[volume])}, ADDRESSES)["lines"])
-    assert (
-        "last backup, of 2027-01-15T08:00:00Z, is known to exist only on h2, h3" in text
-        and "or a newer one" not in text
-    )
+    assert re.search(r"2027-01-15T08:00:00Z.* only .*h2, h3", text) and "or a newer one" not in text

@@ -1,5 +1,6 @@
 """The decisions of reboot.yml. sim/test_reboot.py covers the tasks, and operations/test_reboot.py real hosts."""
 
+import re
 import socket
 from pathlib import Path
 
@@ -37,7 +38,7 @@ def test_an_interrupted_reboot_comes_first_and_the_leader_last():
 
 
 def test_a_host_of_another_cluster_is_refused_even_with_a_known_name():
-    with pytest.raises(AnsibleFilterError, match="not in this cluster"):
+    with pytest.raises(AnsibleFilterError, match=r"^a .*locked.*add_nodes.yml"):
         reboot_turns([node("a")], {"a": host("a", node_id="other")}, False)
 
 
@@ -99,7 +100,7 @@ class Cluster:
 
 def test_an_anonymous_volume_is_a_cost_of_its_own():
     findings = list(find_lost_folders(Cluster(), "n"))
-    assert "db loses its data in /data," in explain_refusal("a", findings, ["volume"])
+    assert re.search(r"db loses .* /data,", explain_refusal("a", findings, ["volume"]))
     assert explain_refusal("a", findings, ["data"]) == ""
 
 

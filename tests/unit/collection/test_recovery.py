@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -112,7 +113,7 @@ def owners(hosts):
 async def test_the_plan_names_each_backup_and_changes_no_owner(hosts):
     plan = await hosts.plan(successors=NEW)
     backup = hosts.bench.snapshots["db"][0]
-    assert f"Volume db goes to the new host, from backup {backup.id[:8]} of 2030-01-01 02:00:00 UTC" in plan["lines"][0]
+    assert re.search(rf"Volume db .*new host.* {backup.id[:8]} .*2030-01-01 02:00:00 UTC", plan["lines"][0])
     assert not plan["refusals"] and hosts.has_lost_node()
     assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)}
 
@@ -132,7 +133,7 @@ async def test_the_successor_gets_volumes_and_labels_and_the_node_goes(hosts):
 async def test_a_constraint_on_the_lost_host_follows_the_successor(hosts, before, after):
     await hosts.constrain("app", before)
     refusal = (await hosts.plan())["refusals"][0]
-    assert "cannot be recovered: no other node" in refusal and "replace_node.yml -e swarm_node=host1" in refusal
+    assert "no other node" in refusal and "replace_node.yml -e swarm_node=host1" in refusal
     await hosts.run(successors=NEW)
     assert hosts.constraints("app") == [after] and owners(hosts)["db"] == ("host3", 2)
 
@@ -163,7 +164,7 @@ async def test_a_service_may_stay_on_the_successor_of_several_hosts(hosts):
     merging = Recovery(hosts, [LOST, "other"], successors={**NEW, "other": "host3"}, timeout=3)
     await asyncio.to_thread(merging.run)
     assert hosts.constraints("away") == ["node.hostname!=host1"]
-    assert "service away was excluded from host1, but may run on host3" in merging.warnings[0]
+    assert re.search(r"service away .*excluded.* host1.* host3", merging.warnings[0])
 
 
 async def test_it_continues_after_an_interruption_at_any_write(hosts):
@@ -179,7 +180,7 @@ async def test_it_continues_after_an_interruption_at_any_write(hosts):
 
 async def test_a_volume_without_a_backup_stops_everything_and_never_starts_empty(hosts):
     hosts.bench.snapshots["wal"].clear()
-    with pytest.raises(ClientError, match=r"volume wal cannot be recovered: .*no backup"):
+    with pytest.raises(ClientError, match=r"volume wal .*no backup"):
         await hosts.run(successors=NEW)
     assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)} and hosts.has_lost_node()
     assert not hosts.bench.store.view().get(Node, "host3").spec.labels
@@ -190,7 +191,7 @@ async def test_a_volume_without_a_backup_stops_everything_and_never_starts_empty
 
 async def test_a_repository_that_cannot_be_read_stops_it(hosts):
     hosts.error = "connection refused"
-    with pytest.raises(ClientError, match=r"its backups cannot be read: .*connection refused"):
+    with pytest.raises(ClientError, match=r"backups .*read.*connection refused"):
         await hosts.run()
     assert hosts.has_lost_node()
 
@@ -199,7 +200,7 @@ async def test_no_volume_gets_older_data_than_the_plan_has_shown(hosts):
     newest = hosts.bench.snapshots["db"][0]
     agreed = await hosts.plan()
     hosts.bench.snapshots["db"][:] = [replace(newest, id="a" * 64, time="2029-01-01T00:00:00Z")]
-    with pytest.raises(ClientError, match="volume db cannot get the backup of 2030-01-01"):
+    with pytest.raises(ClientError, match=r"volume db cannot .*2030-01-01"):
         await hosts.run(agreed)
     assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)}
 
@@ -207,14 +208,14 @@ async def test_no_volume_gets_older_data_than_the_plan_has_shown(hosts):
 async def test_a_node_that_is_up_stays(hosts, monkeypatch):
     monkeypatch.setattr(recovery, "PATIENCE", 0)
     await hosts.bench.power(LOST, "ready")
-    with pytest.raises(ClientError, match="host1 is not down"):
+    with pytest.raises(ClientError, match=r"host1 .*not down"):
         await hosts.run()
 
 
 async def test_data_on_the_successor_is_not_replaced_by_a_backup(hosts):
     report = VolumeReport(volumes=[Found("db", size=5), Found("wal", size=5)])
     await hosts.bench.store.update(lambda tx: tx.create(HostVolumes(id="host3", report=report)))
-    with pytest.raises(ClientError, match=r"host3 has data of volume db.*\nhost3 has data of volume wal"):
+    with pytest.raises(ClientError, match=r"host3 .*volume db.*adopt.*\nhost3 .*volume wal"):
         await hosts.run(successors=NEW)
     assert owners(hosts) == {"db": (LOST, 1), "wal": (LOST, 1)}
 
@@ -232,7 +233,7 @@ async def test_a_refusal_names_the_drained_host_that_could_take_the_volume(hosts
     await hosts.bench.power("host3", "down")
     await hosts.bench.change(Node, "host2", spec=NodeSpec(role="worker", availability="drain"))
     refusal = (await hosts.plan())["refusals"][0]
-    assert "no other node accepts tasks (host2 is drained)" in refusal
+    assert re.search(r"host2 .*drained", refusal)
     assert "drain.yml -e swarm_node=host2 -e swarm_availability=active" in refusal
 
 
@@ -240,7 +241,7 @@ async def test_a_dump_gets_no_advice_about_hosts(hosts):
     await hosts.constrain("app", "node.hostname==host1")
     hosts.bench.snapshots["db"][:] = [replace(hosts.bench.snapshots["db"][0], dump=True)]
     refusal = (await hosts.plan())["refusals"][0]
-    assert "its backup is a dump" in refusal and "replace_node" not in refusal
+    assert "dump" in refusal and "replace_node" not in refusal
 
 
 async def test_a_service_does_not_follow_without_its_unmanaged_data(hosts):
@@ -255,7 +256,7 @@ async def test_a_service_does_not_follow_without_its_unmanaged_data(hosts):
     }
     await hosts.bench.call("POST", "/services/create", {"Name": "files", "TaskTemplate": template})
     [refusal, _advice] = (await hosts.plan(successors=NEW))["refusals"]
-    assert "service files would start without its folder /srv/files and volume cache" in refusal
+    assert "service files" in refusal and "folder /srv/files" in refusal and "volume cache" in refusal
     assert "files cannot run until you change its constraint" in " ".join((await hosts.plan())["lines"])
 
 

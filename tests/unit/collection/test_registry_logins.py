@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 
 import pytest
 
@@ -94,7 +95,7 @@ async def test_credentials_reach_the_service_and_no_output(swarm, module, regist
 async def test_another_registry_gets_no_credentials(swarm, module, registry):
     told = await module("swarm_service", name="web", image="other.test/app", registry_auth=[LOGIN], wait=False)
     assert stored_login(swarm) is None
-    assert "No credentials for other.test were given" in str(told["warnings"])
+    assert re.search(r"No credentials .*other\.test", str(told["warnings"]))
 
 
 async def test_a_failed_or_stand_in_resolution_is_a_warning(swarm, module, registry):
@@ -103,7 +104,8 @@ async def test_a_failed_or_stand_in_resolution_is_a_warning(swarm, module, regis
     assert "using the copy on host1" in str((await module("swarm_service", **given))["warnings"])
     registry.clear()
     told = await module("swarm_service", **given)
-    assert not told["changed"] and "too many requests. The service keeps its present build" in str(told["warnings"])
+    warnings = str(told["warnings"])
+    assert not told["changed"] and "too many requests" in warnings and "keeps" in warnings
 
 
 @pytest.mark.parametrize(("chosen", "after"), [(None, [ARM]), (["linux/amd64"], [AMD])])
@@ -121,7 +123,8 @@ async def test_an_import_sends_credentials_and_names_unknown_secrets(swarm, modu
     export = {"services": [spec], "secrets": [{"Name": "db_password", "Labels": {}}]}
     told = await module("swarm_import", export=export, registry_auth=[LOGIN], secrets={"db_pasword": "zzz"})
     assert stored_login(swarm)["username"] == "deploy"
-    assert told["skipped"] == ["there is no secret db_pasword in the export; did you mean db_password?"]
+    [skipped] = told["skipped"]
+    assert "secret db_pasword" in skipped and "db_password" in skipped
 
 
 def test_the_login_comes_from_options_then_this_machine_then_the_controller(docker_folder):
@@ -174,7 +177,7 @@ async def test_only_a_login_that_has_read_the_image_replaces_the_stored_one(
     registry[IMAGE] = registry[pinned] = build("a", "amd64")
     await deploy_as("deploy", "first")
     output = await deploy_as("githubactions", "runner")
-    assert stored_login(shop.door)["password"] == "first" and "is not stored" in output
+    assert stored_login(shop.door)["password"] == "first" and re.search(r"login .*not stored", output)
     await deploy_as("deploy", "second")
     assert stored_login(shop.door)["password"] == "second"
     registry[pinned] = build("a", "amd64", StandIn="cached")  # a host has answered, and not the registry

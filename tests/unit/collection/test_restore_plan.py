@@ -1,6 +1,7 @@
 """The plan of a restore, from a real store's contents, and the signs that the original cluster still runs."""
 
 import datetime
+import re
 import socket
 import ssl
 import threading
@@ -40,7 +41,7 @@ def test_the_plan_has_the_age_of_the_state_and_of_each_volume():
     text = "\n".join(found["lines"])
     assert "state from backup 55555555 of 2030-01-01 08:30:00 UTC (30 minutes old)" in text
     assert "Volume db gets backup dddddddd of 2030-01-01 03:00:00 UTC (6 hours old)" in text
-    assert "Project shop needs `swarm deploy`" in text and found["refusals"] == []
+    assert re.search(r"shop .*`swarm deploy`", text) and found["refusals"] == []
 
 
 def test_the_plan_lists_who_can_log_in():
@@ -93,12 +94,12 @@ def test_a_living_original_allows_only_a_trial():
 @pytest.mark.parametrize(
     ("contents", "note"),
     [
-        ({"floating": ["192.0.2.10"]}, "floating address 192.0.2.10 is not kept"),
+        ({"floating": ["192.0.2.10"]}, "swarm_router_address=192.0.2.10"),
         ({"unknown_volumes": ["wiki"]}, "swarmctl volume restore wiki ID"),
-        ({"unlisted": ["cannot list it"]}, "newer than the state backup may be missing here: cannot list it"),
-        ({"autolock": True}, "Autolock stays on"),
+        ({"unlisted": ["cannot list it"]}, "missing here: cannot list it"),
+        ({"autolock": True}, "unlock-key"),
         ({"names": [SavedName(name="shop.test", not_after=1)]}, "certificate of shop.test has expired"),
-        ({"subnets": ["10.9.0.0/24"]}, "new has an address in 10.9.0.0/24"),
+        ({"subnets": ["10.9.0.0/24"]}, "10.9.0.0/24"),
     ],
 )
 def test_the_plan_names_what_needs_attention(contents, note):
@@ -141,7 +142,8 @@ def test_a_later_state_backup_is_the_originals_unless_the_backups_are_on_again()
     def signs(stage, newest_at_the_start):
         return restore_plan.describe_later_backups(newest, restore_plan.Progress(stage, "chosen", newest_at_the_start))
 
-    assert "state backup at 2030-01-01T08:30:00Z" in signs(restore_plan.PAUSED, "earlier")[0]
+    message = signs(restore_plan.PAUSED, "earlier")[0]
+    assert "state backup" in message and "2030-01-01T08:30:00Z" in message
     assert signs(restore_plan.PAUSED, STATE.id) == signs(restore_plan.RESUMED, "earlier") == []
 
 

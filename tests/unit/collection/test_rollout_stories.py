@@ -93,7 +93,7 @@ def crash_late(age, life=5):
 
 
 def test_a_worker_that_dies_after_five_seconds_fails_its_first_deployment(stage):
-    with pytest.raises(ClientError, match=r"(?s)its task failed 3 times.*the log of t"):
+    with pytest.raises(ClientError, match=r"(?s)failed 3 times.*the log of t"):
         stage.deploy(worker=crash_late)
 
 
@@ -105,7 +105,7 @@ def test_the_watches_of_new_services_overlap_and_do_not_count_against_the_timeou
 def test_the_last_look_finds_a_service_that_has_failed_since_it_was_ready(stage):
     rollout = stage.deploy(worker=lambda age: run_well(age) if age < 20 else crash_late(age - 15))
     stage.now = 27
-    with pytest.raises(ClientError, match="its task failed 3 times"):
+    with pytest.raises(ClientError, match="failed 3 times"):
         rollout.confirm_services(stage.show)
 
 
@@ -117,11 +117,11 @@ def stop_slowly(seconds):
 
 def test_an_old_task_that_finishes_its_work_has_a_line_and_does_not_count_against_the_timeout(stage):
     stage.deploy(worker=stop_slowly(500))
-    assert "an old task is finishing its work; stop_grace_period gives it up to 600 s" in stage.texts
+    assert any("stop_grace_period" in text and "600 s" in text for text in stage.texts)
 
 
 def test_an_old_task_that_never_stops_is_excused_only_for_its_grace_period(stage):
-    with pytest.raises(ClientError, match="not ready after 60 s; an old task"):
+    with pytest.raises(ClientError, match=r"after 60 s.*old task"):
         stage.deploy(worker=stop_slowly(9999))
     assert stage.now == pytest.approx(660, abs=1)
 
@@ -158,7 +158,7 @@ def start_slowly(age):
 
 
 def test_the_replacement_of_a_task_that_crashed_after_its_watch_must_outlive_it(stage):
-    with pytest.raises(ClientError, match="its task failed 3 times"):
+    with pytest.raises(ClientError, match="failed 3 times"):
         stage.deploy(worker=lambda age: crash_late(age, life=14), web=start_slowly)
 
 

@@ -41,7 +41,7 @@ def test_the_holder_finds_the_link_too():
 
 @pytest.mark.parametrize("address", ["192.0.2.0", "192.0.2.255", "198.51.100.8", "203.0.113.2"])
 def test_an_address_outside_the_segments_is_refused(address):
-    with pytest.raises(ValueError, match="is not a host address"):
+    with pytest.raises(ValueError, match=r"host address.*subnets"):
         link_for(address, LINKS)
 
 

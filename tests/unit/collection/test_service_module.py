@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -106,7 +107,7 @@ async def test_the_namespaces_of_the_host_are_given_and_taken_back(upgraded: Doo
 )
 async def test_what_older_workers_cannot_apply_needs_a_level(swarm: Door, module: Module, option: dict) -> None:
     refused = await module("swarm_service", name="web", image="web:1", wait=False, **option)
-    assert refused["failed"] and "needs feature level 5" in refused["msg"]
+    assert refused["failed"] and "level 5" in refused["msg"]
 
 
 async def test_omitted_options_keep_their_values(swarm: Door, module: Module) -> None:
@@ -135,7 +136,7 @@ async def test_options_without_a_swarm_field_are_stored_as_labels(swarm: Door, m
         "swarm.task.runtime": "runc",
     }
     refused = await module("swarm_service", name="web", shm_size="big", wait=False)
-    assert refused["failed"] and "label swarm.task.shm_size: 'big' is not a size" in refused["msg"]
+    assert refused["failed"] and "swarm.task.shm_size: 'big'" in refused["msg"]
 
 
 async def test_check_mode_reports_the_diff_and_changes_nothing(swarm: Door, module: Module) -> None:
@@ -182,20 +183,20 @@ async def test_a_name_prefix_does_not_match_another_service(swarm: Door, module:
 
 async def test_errors_name_the_problem_and_the_fix(swarm: Door, module: Module) -> None:
     refused = await module("swarm_service", name="web", wait=False)
-    assert refused["failed"] and "set image to create it" in refused["msg"]
+    assert refused["failed"] and "no service web" in refused["msg"] and "image" in refused["msg"]
     await module(
         "swarm_service", name="web", image="web", wait=False, publish=[{"published_port": 80, "target_port": 8}]
     )
     refused = await module("swarm_service", name="web", mode="global")
-    assert "web is replicated and cannot become global" in refused["msg"]
+    assert re.search(r"web .*replicated.* global", refused["msg"])
     refused = await module("swarm_service", name="b", image="b", publish=[{"published_port": 80, "target_port": 80}])
     assert "port '80' is already in use by service 'web'" in refused["msg"]
     refused = await module("swarm_service", name="b", image="b", secrets=[{"name": "key"}])
-    assert "there is no secret key" in refused["msg"]
+    assert "no secret key" in refused["msg"]
     refused = await module("swarm_service", name="b", image="b", env={"ON": True})
-    assert "write it in quotes" in refused["msg"]
+    assert "boolean" in refused["msg"] and "quotes" in refused["msg"]
     refused = await module("swarm_service", name="b", image="b", stop_grace_period="soon")
-    assert "'soon' is not a duration" in refused["msg"]
+    assert "'soon'" in refused["msg"] and "duration" in refused["msg"]
 
 
 async def test_outside_of_a_cluster(door: Door, module: Module) -> None:

@@ -1,6 +1,7 @@
 """`swarm maintenance`, its module and the label of an error page, from the command to the routers' table."""
 
 import json
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -50,7 +51,7 @@ async def test_maintenance_changes_no_service_and_lasts_with_a_reminder_until_it
     site.write(2, labels=ROUTED, ports=["8080:80"])
     for line in ("deploy --dry-run", "deploy", "deploy", "route ls"):
         assert REMINDER in await site(line), line
-    assert "ports of service shop_web stay open" in await site("maintenance status")
+    assert re.search(r"shop_web .*stay open", await site("maintenance status"))
     assert REMINDER in await site("rollback --yes")
     await site("stop")
     assert REMINDER in await site("start")
@@ -60,7 +61,7 @@ async def test_maintenance_changes_no_service_and_lasts_with_a_reminder_until_it
     assert order.settings == MaintenanceSettings(("192.0.2.7/32", "2001:db8::/64", "::1/128"), 60, "<p>Zurück")
     assert order.service_ids == (site.table.routes[0].service_id,)
     told = await site("maintenance on")
-    assert "no longer bypass the maintenance page: 192.0.2.7" in told and "has replaced your own" in told
+    assert re.search(r"no longer .*192\.0\.2\.7", told) and "built-in page" in told and "--page" in told
     assert "is off" in await site("maintenance off") and not site.table.maintenance
     assert not json.loads(await site("maintenance status --json"))["Enabled"]
     await site("maintenance on")
@@ -99,12 +100,13 @@ async def test_the_command_succeeds_only_when_the_routers_have_the_change(site):
 
     store = site.door.store
     await change_node("spec", labels={ROUTER: "true"})
-    assert "have not applied the change" in await site("maintenance on --timeout 1", code=1)
+    refusal = await site("maintenance on --timeout 1", code=1)
+    assert "after 1 s" in refusal and "not applied" in refusal
     assert "may not have applied" in await site("maintenance status")
     await store.update(lambda tx: tx.create(RouterState(id=NODE_ID, report=RouterReport(digest=site.table.digest))))
     await site("maintenance on")
     await change_node("status", state="down")
-    assert "all routers are down" in await site("maintenance off", code=1)
+    assert re.search(r"all routers .*down", await site("maintenance off", code=1))
 
 
 async def test_the_module_is_idempotent_and_has_check_mode(site, module):
@@ -160,7 +162,8 @@ async def test_an_error_page_follows_deployments_and_rollbacks_without_new_tasks
     assert (read_served(), site.count(Config)) == ("first", 1)
 
     await site.door.store.update(lambda tx: tx.delete(Config, tx.all(Config)[0].id))  # as after a service's rollback
-    assert "lacks its error page" in await site("route ls") and site.table.routes and not site.table.error_pages
+    output = await site("route ls")
+    assert re.search(r"lacks .*error page", output) and site.table.routes and not site.table.error_pages
 
 
 async def test_the_managers_refuse_a_missing_or_oversized_page_and_too_many(site, monkeypatch):

@@ -1,6 +1,7 @@
 """`swarm deploy SERVICE`, `swarm up`, and the option `services` of swarm_stack."""
 
 import json
+import re
 
 import pytest
 
@@ -57,8 +58,9 @@ def test_a_partial_deployment_still_counts_as_its_commit():
 async def test_a_dependency_changes_only_if_it_is_named(cli):
     extra = {"other": {"image": "other"}}
     cli.write(1, db(1) | extra, depends_on=["db"])
-    assert "Also name db." in await cli("deploy web", code=1)
-    assert "would wait for db" in await cli("deploy web --no-deps", code=1) and not cli.count(Secret)
+    refusal = await cli("deploy web", code=1)
+    assert "depend" in refusal and "name db." in refusal
+    assert re.search(r"web .*wait.* db", await cli("deploy web --no-deps", code=1)) and not cli.count(Secret)
     await cli("deploy web db")
     cli.write(2, db(1) | extra, depends_on=["db"])
     await cli("deploy web")
@@ -84,7 +86,7 @@ async def test_a_service_gets_the_same_spec_alone_as_with_the_others(cli):
 async def test_a_backup_that_the_files_ask_for_is_not_skipped(cli):
     await cli.deploy(1, db(1, volumes=["a:/a"]))
     cli.write(2, db(1, volumes=["a:/a"], labels={"swarm.backup.before": "web"}))
-    assert "a backup of db before web" in await cli("deploy web", code=1)
+    assert re.search(r"backup .*db before web", await cli("deploy web", code=1))
 
 
 @pytest.mark.parametrize(
@@ -96,7 +98,7 @@ async def test_a_backup_that_the_files_ask_for_is_not_skipped(cli):
         ("deploy tool", "no active profile"),
         ("up --force-recreate", "swarm restart"),
         ("up -d --scale web=2", "swarm scale"),
-        ("up --pull always", "takes no value"),
+        ("up --pull always", "no value"),
     ],
 )
 async def test_what_cannot_be_done_says_what_to_type_and_changes_nothing(cli, line, words):
@@ -141,7 +143,8 @@ async def test_the_module_deploys_some_services_and_predicts_that(cli, module):
         "desired": found.desired,
         "contents": found.contents,
     }
-    assert "Also name db" in (await module("swarm_stack", check=True, services=["web"], **options))["msg"]
+    refusal = (await module("swarm_stack", check=True, services=["web"], **options))["msg"]
+    assert "depend" in refusal and "name db" in refusal
     assert "is empty" in (await module("swarm_stack", services=[], **options))["msg"]
     assert "state: present" in (await module("swarm_stack", name="shop", state="absent", services=["web"]))["msg"]
     predicted = await module("swarm_stack", check=True, services=["web"], no_deps=True, **options)

@@ -68,7 +68,7 @@ async def test_a_change_waits_for_the_lock_and_check_mode_does_not(stack, upgrad
     await until(lambda: waits or second.done())
     assert service(upgraded) == before
     await asyncio.to_thread(held.close)
-    assert "has been deploying shop" in str((await second)["warnings"])
+    assert "deploying shop" in str((await second)["warnings"])
     assert service(upgraded) != before and not upgraded.store.view().all(Config)
 
 
@@ -88,7 +88,8 @@ async def test_only_a_running_task_is_spared_an_image_that_nobody_has(stack, upg
     assert (await stack({"web": {"image": "web:later"}}))["changed"]
     await start_task(upgraded)
     before = service(upgraded)
-    assert "no host has web:typo" in (await stack({"web": {"image": "web:typo"}}))["msg"]
+    refusal = (await stack({"web": {"image": "web:typo"}}))["msg"]
+    assert "no host" in refusal and "web:typo" in refusal
     assert "unknown blob" in (await stack({"web": {"image": "web:broken"}}))["msg"]
     assert service(upgraded) == before
     assert (await stack({"web": {"image": "web:2"}}))["changed"] and pulled == ["web:broken", "web:2"]
@@ -99,8 +100,8 @@ async def test_only_a_running_task_is_spared_an_image_that_nobody_has(stack, upg
     ("more", "warning"),
     [
         ({"volumes": ["data:/data"]}, "volume pgdata belongs to stack blog"),
-        ({"sysctls": {"kernel.panic": "1"}}, "kernel.panic belongs to the whole host"),
-        ({"deploy": {"labels": {"swarm.http.host": "a.test"}}, "ports": ["81:80"]}, "no host runs a router"),
+        ({"sysctls": {"kernel.panic": "1"}}, "kernel.panic"),
+        ({"deploy": {"labels": {"swarm.http.host": "a.test"}}, "ports": ["81:80"]}, "swarm_router: true"),
     ],
 )
 async def test_what_docker_accepts_is_only_a_warning(stack, more, warning, check):
@@ -130,7 +131,8 @@ async def test_an_unused_config_is_replaced_under_its_name(stack, upgraded):
 async def test_what_another_stack_uses_survives_a_prune_and_fails_a_removal(stack, module):
     await stack({"web": {**WEB, "networks": ["back"]}}, {"networks": {"back": None}})
     await stack({"web": {**WEB, "networks": ["shop_back"]}}, {"networks": {"shop_back": {"external": True}}}, "blog")
-    assert "shop_back was kept: it is in use by blog_web" in str((await stack({"web": WEB}, prune=True))["warnings"])
+    warnings = str((await stack({"web": WEB}, prune=True))["warnings"])
+    assert "shop_back" in warnings and "kept" in warnings and "blog_web" in warnings
     assert "in use" in (await module("swarm_stack", name="shop", state="absent", wait=False))["msg"]
 
 

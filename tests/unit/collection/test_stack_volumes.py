@@ -1,5 +1,7 @@
 """Which services of a Compose project get managed volumes, a fixed host, and the labels of routes and backups."""
 
+import re
+
 import pytest
 
 from swarm_client.compose.nodes import ComposeError, Findings
@@ -75,7 +77,7 @@ def test_the_default(services, labels, pinned):
     [
         (using("data", mode="global"), "b may use another volume on each host"),
         (using("data", replicas=2, **SSD), "b may use another volume on each host"),
-        (using("data", **SSD), "different placement constraints"),
+        (using("data", **SSD), "placement constraints"),
     ],
 )
 def test_a_group_that_may_not_fit_on_one_host_is_left_as_it_is(other, reason):
@@ -130,7 +132,7 @@ def test_labels_without_an_effect_warn():
     service = {"labels": ["swarm.http.host=a.test"], "volumes": ["data:/d"]}
     translated({"a": service}, findings, True, volumes={"data": {"labels": ["swarm.backup.keep=7"]}})
     said = "\n".join(findings.warnings)
-    assert "put it under deploy.labels" in said and "put it on the service that mounts the volume" in said
+    assert "deploy.labels" in said and re.search(r"swarm\.backup\.keep .*service", said)
 
 
 def test_a_secret_that_a_label_names_is_created_but_not_mounted():

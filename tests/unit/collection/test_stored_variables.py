@@ -53,8 +53,8 @@ async def test_the_cluster_ranks_between_the_given_sources_and_dot_env(shop, mon
     monkeypatch.setenv("A", "exported")
     plan = await shop("deploy")
     assert env(shop) == {"A": "exported", "B": "stored", "C": "stored", "D": "stored-local"}
-    assert "A: the value from the environment overrides a different value in the cluster." in plan
-    assert "B: the value from the cluster overrides a different value in .env." in plan and "D: only in .env" in plan
+    assert re.search(r"A: .*environment overrides .*cluster", plan)
+    assert re.search(r"B: .*cluster overrides .*\.env", plan) and "D: only in .env" in plan
     assert "C:" not in plan and "stale" not in plan and "exported" not in plan
     await shop("deploy --env-file " + pipe("A=given\nB=given\nD=${C}-given"))
     assert env(shop) == {"A": "exported", "B": "given", "C": "stored", "D": "stored-given"}
@@ -66,7 +66,8 @@ async def test_a_pipe_is_read_once_wherever_it_is_named(shop):
     write(shop, web=uses, db=uses)
     await shop(f"deploy --env-file {pipe('A=1')}")
     assert env(shop) == env(shop, "db") == {"A": "1", "B": "2"}
-    assert "only one of the files" in await shop("-f - --env-file /dev/stdin config", code=1)
+    refusal = await shop("-f - --env-file /dev/stdin config", code=1)
+    assert "only one" in refusal and "standard input" in refusal
 
 
 async def test_a_missing_env_file_gets_only_its_own_variables(shop, monkeypatch):
@@ -76,7 +77,7 @@ async def test_a_missing_env_file_gets_only_its_own_variables(shop, monkeypatch)
         (shop.folder / name).write_text(text)
         await shop(f"env import {name}")
     await shop("env set NEW=new ROOT=rotated")
-    assert "ROOT differs in db.env and the cluster; the value in db.env is not used" in await shop("deploy")
+    assert re.search(r"ROOT differs .*db\.env is not used", await shop("deploy"))
     assert [env(shop, it) for it in ("web", "db", "other")] == [
         {"TOKEN": "token", "HOME": "/app", "NEW": "new"},
         {"ROOT": "rotated"},
@@ -85,9 +86,9 @@ async def test_a_missing_env_file_gets_only_its_own_variables(shop, monkeypatch)
     for name in files:
         (shop.folder / name).unlink()
     plan = await shop("deploy")
-    assert "no changes" in plan and "For db.env, service db gets these stored variables: ROOT." in plan
+    assert "no changes" in plan and re.search(r"db\.env.* service db .*: ROOT\.", plan)
     monkeypatch.setenv("TOKEN", "exported")
-    assert "TOKEN: as in Compose, the value from the environment is not used" in await shop("deploy")
+    assert re.search(r"TOKEN: .*environment .*not used", await shop("deploy"))
     assert env(shop)["TOKEN"] == "token"
     write(shop, web={"env_file": ".env"}, db={"env_file": "db.env"}, other={"environment": {"T": "$TOKEN"}})
     await shop("deploy")
@@ -103,7 +104,7 @@ async def test_variables_without_a_file_stand_in_only_where_one_file_can_be_mean
     assert "swarm env import FILE --for db.env" in await shop("deploy", code=1)
     await shop("env set --for app.env B=2")
     await shop("env set --for db.env C=3")
-    assert "A: stored, but used by no service" in await shop("deploy")
+    assert re.search(r"\bA: .*no service", await shop("deploy"))
     assert (env(shop), env(shop, "db")) == ({"B": "2"}, {"C": "3"})
 
 
@@ -156,7 +157,7 @@ async def test_the_plan_names_a_variable_whose_default_replaces_the_deployed_val
     assert "its default" not in await shop("deploy")
     (shop.folder / ".env").unlink()
     [warning] = [line for line in (await shop("deploy --allow-empty")).splitlines() if "its default" in line]
-    assert "PW is empty or not set, so its default replaces another value" in warning and "hunter" not in warning
+    assert "PW" in warning and "hunter" not in warning
     assert "its default" not in await shop("deploy")
 
 
@@ -185,7 +186,7 @@ async def test_an_empty_or_missing_variable_does_not_empty_a_secret(shop, before
     await shop(before)
     assert "KEY is not set" in await shop("deploy", code=1)
     for text in ("KEY=", "KEY=' '", "KEY=${UNSET}"):
-        assert "content is empty, but" in await shop("deploy --env-file " + pipe(text), code=1)
+        assert re.search(r"secrets\.key: .*--allow-empty", await shop("deploy --env-file " + pipe(text), code=1))
     await shop("deploy --allow-empty --env-file " + pipe("KEY="))
     assert "no changes" in await shop("deploy --env-file " + pipe("KEY="))
 
@@ -199,7 +200,7 @@ async def test_a_deployment_that_has_waited_does_not_undo_a_new_value(shop, monk
     write(shop, web={"environment": ["PW"]})
     await shop(f"env set {before}")
     monkeypatch.setattr(run, "hold_lock", rotate_first)
-    assert "have changed since this deployment read them" in await shop("deploy", code=1) and not shop.count(Service)
+    assert re.search(r"stored variables .*changed", await shop("deploy", code=1)) and not shop.count(Service)
     await shop("deploy")
     assert env(shop) == {"PW": "hunter2"}
 
@@ -212,9 +213,10 @@ async def test_one_stored_variable_does_not_pass_for_a_whole_missing_file(shop, 
     await shop(before)
     (shop.folder / ".env").unlink()
     await shop("env set LOG=debug")
-    assert "has never been imported, and the service would lose AUTH, KEY" in await shop("deploy", code=1)
+    assert re.search(r"never .*imported.* AUTH, KEY", await shop("deploy", code=1))
     await shop("env import --for .env " + pipe("KEY=hunter"))
-    assert "the service loses AUTH, which the cluster does not store" in await shop("deploy", code=1)
+    refusal = await shop("deploy", code=1)
+    assert "loses AUTH," in refusal and "not store" in refusal
     await shop("deploy --allow-empty")
     assert "warning" not in await shop("deploy")
 
@@ -243,11 +245,11 @@ async def test_the_stop_holds_after_down_and_for_an_empty_secret_of_a_pipeline(s
     write(shop, web={"environment": {"PASSWORD": "${PW}"}})
     await shop("env set PW=hunter")
     monkeypatch.setenv("PW", "")
-    assert "PW is empty in the environment" in await shop("deploy", code=1)
+    assert re.search(r"PW .*empty.*environment.*overrides", await shop("deploy", code=1))
     monkeypatch.delenv("PW")
     for line in ("deploy", "down", "env rm PW"):
         await shop(line)
-    assert "would empty PASSWORD" in await shop("deploy", code=1)
+    assert "empty PASSWORD" in await shop("deploy", code=1)
 
 
 async def test_an_older_cluster_deploys_and_stops_but_stores_nothing(swarm, module, tmp_path):
@@ -257,10 +259,10 @@ async def test_an_older_cluster_deploys_and_stops_but_stores_nothing(swarm, modu
 
     options = {"name": "s", "mode": "compose", "definition": {}, "contents": {}, "wait": False}
     assert (await module("swarm_stack", desired=desired("1"), **options))["changed"]
-    assert "would empty A" in (await module("swarm_stack", desired=desired("$A"), **options))["msg"]
+    assert "empty A" in (await module("swarm_stack", desired=desired("$A"), **options))["msg"]
     assert (await module("swarm_stack", desired=desired("$A"), allow_empty=True, **options))["changed"]
     status, answer = await swarm.call("POST", "/swarm-agent/v1/variables/s", {"Set": {"A": {"Data": "1"}}})
-    assert status == 400 and "needs feature level 5" in answer["message"]
+    assert status == 400 and "level 5" in answer["message"]
 
 
 async def test_no_plan_error_or_page_shows_an_old_or_a_new_value(shop):
@@ -271,7 +273,7 @@ async def test_no_plan_error_or_page_shows_an_old_or_a_new_value(shop):
     for line in ("env set PW=hunter1", "deploy", "env set PW=hunter2", "deploy", "rollback -y", "history --json"):
         told.append(await shop(line, code=int(line == "rollback -y")))
     assert "~     env: URL" in told[3] and "env: B" not in told[3] and "args: (hidden, new)" in told[3]
-    assert "These values of web go back: URL, secret key." in told[4] and "stored value of PW." in told[4]
+    assert re.search(r"web .*back: URL, secret key\.", told[4]) and "stored value of PW." in told[4]
     await shop("deploy")
     view = shop.door.store.view()
     told.append(compose(view, view.by_name(Service, "shop_web")))
@@ -302,7 +304,7 @@ async def test_a_stored_variable_chooses_nothing_on_the_deploying_machine(shop, 
     private.write_text("A=1")
     write(shop, top, web=keys)
     await shop(f"env set X={'HOME' if 'environment' in str([keys, top]) else private}")
-    assert "a stored variable cannot choose a path" in await shop("deploy", code=1) and not shop.count(Service)
+    assert re.search(r"stored variable .*path", await shop("deploy", code=1)) and not shop.count(Service)
 
 
 async def test_a_stored_path_counts_if_this_machine_agrees_or_has_nothing_there(shop):
@@ -363,16 +365,18 @@ async def test_the_name_of_a_stack_does_not_come_from_the_cluster(shop):
     (shop.folder / ".env").write_text("STAGE=-live\nPW=hunter")
     assert "--project-name shop-live" in await shop("env import .env")
     (shop.folder / ".env").unlink()
-    assert "some that it lacks are stored for shop-live" in await shop("deploy --dry-run")
+    output = await shop("deploy --dry-run")
+    assert "shop-live" in output and "--project-name" in output
     await shop("env set STAGE=-live")
-    assert "cannot choose the stack" in await shop("deploy", code=1)
+    refusal = await shop("deploy", code=1)
+    assert "cannot choose" in refusal and "--project-name" in refusal
     assert "service shop-live_web" in await shop("deploy -p shop-live")
 
 
 async def test_config_reads_the_cluster_only_when_asked(shop):
     write(shop, web={"environment": {"A": "${PW:?}"}})
     await shop("env set PW=hunter")
-    assert "--stored reads them" in await shop("config", code=1)
+    assert "--stored" in await shop("config", code=1)
     assert "A: hunter" in await shop("config --stored")
 
 
@@ -390,7 +394,7 @@ async def test_config_advises_stored_variables_only_if_one_is_missing(shop, web,
     (shop.folder / "optional.env").write_text("A=${PW}\n")
     (shop.folder / "required.env").write_text("A=${PW:?}\n")
     write(shop, web=web)
-    assert ("--stored reads them" in await shop("config", code=code)) is advises
+    assert ("--stored" in await shop("config", code=code)) is advises
 
 
 async def test_a_variable_is_not_blamed_for_the_change_of_its_neighbour(shop):

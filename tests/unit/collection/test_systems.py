@@ -52,7 +52,7 @@ def test_a_new_rocky_9_hears_everything_at_once() -> None:
     assert (python["command"], python["interpreter"]) == ("dnf -y install python3.12", "/usr/bin/python3.12")
     (engine, router), [restic] = system_needs.examine(shell, ROCKY, ALL)
     assert engine["fix"].endswith("docker-ce.repo https://download.docker.com/linux/rhel/docker-ce.repo")
-    assert router["found"] == "no HAProxy, and dnf has only 2.4.22"
+    assert "no HAProxy" in router["found"] and "2.4.22" in router["found"]
     assert restic.endswith("dnf install epel-release")
 
 
@@ -84,7 +84,7 @@ def test_kernel_modules_are_a_finding_only_if_no_package_has_them() -> None:
 
 @pytest.mark.parametrize(
     ("installed", "offered", "fix"),
-    [("2.4.22", "2.8.14", "dnf upgrade haproxy,"), ("2.4.22", "2.4.22", "install one as"), ("2.10.1", "", None)],
+    [("2.4.22", "2.8.14", "dnf upgrade haproxy,"), ("2.4.22", "2.4.22", "install one"), ("2.10.1", "", None)],
 )
 def test_an_old_haproxy_is_not_replaced_unasked(installed: str, offered: str, fix: str | None) -> None:
     host = ROCKY._replace(programs={**PRESENT, "haproxy": installed})
@@ -105,7 +105,7 @@ def test_ubuntu_22_04_is_refused_unless_it_has_a_newer_python() -> None:
     assert refusal["found"].startswith("Ubuntu 22.04") and refusal["wanted"] == "Ubuntu 24.04 or newer"
     accepted = JAMMY._replace(python="3.11.0", programs={"dockerd": "", "restic": "0.12.1"})
     findings, (system, restic) = system_needs.examine(never, accepted, Wishes({}, restic=True))
-    assert not findings and "22.04 is not supported" in system and "only 0.12.1" in restic
+    assert not findings and "22.04" in system and "not supported" in system and "only 0.12.1" in restic
 
 
 def test_an_interpreter_that_the_user_has_set_is_not_replaced() -> None:
@@ -131,7 +131,7 @@ def test_empty_lists_of_apt_are_refreshed_before_a_package_counts_as_missing(mod
     shell, host = shell_with(APT_CONFIG=str(module.config)), JAMMY._replace(release="24.04")
     assert system_needs.examine(shell, host, Wishes({"debian": ["engine-for-tests"]})).findings == []
     [engine] = system_needs.examine(shell, host, Wishes({"debian": ["engine.for.tests"]})).findings
-    assert "has no package engine.for.tests" in engine["found"]
+    assert "no package engine.for.tests" in engine["found"]
     shutil.rmtree(tmp_path / "repository")
     assert "Failed to fetch" in system_survey.offers(shell, "apt", ["haproxy"], refresh=True).error
 

@@ -1,6 +1,7 @@
 """Which cluster, stack and files a command means: never a default for an empty value, and otherwise as in Compose."""
 
 import json
+import re
 
 import pytest
 
@@ -70,7 +71,7 @@ def test_an_empty_name_is_refused_unless_an_option_replaces_it(swarm_here, tmp_p
     (tmp_path / "current/compose.yaml").write_text(f"name: {name}\n{FILE}")
     for verb in ("config", "down"):
         code, output = swarm_here("current", verb)
-        assert code == 1 and "compose.yaml:1: name: the name is empty" in output
+        assert code == 1 and re.search(r"compose\.yaml:1: name: .*empty", output)
     assert swarm_here("current", "config", "-p", "shop")[0] == 0
 
 
@@ -86,7 +87,7 @@ def test_an_empty_name_is_refused_unless_an_option_replaces_it(swarm_here, tmp_p
 def test_an_empty_path_does_not_choose_another_file(swarm_here, tmp_path, text):
     (tmp_path / "current/other.yaml").write_text(text)
     code, output = swarm_here("current", "config", "-f", "other.yaml")
-    assert code == 1 and "the path is empty" in output
+    assert code == 1 and re.search(r"other\.yaml:1: .*path is empty", output)
 
 
 # The results are those of Compose 5.5.1.
@@ -137,7 +138,8 @@ async def test_a_link_does_not_start_a_second_stack_by_surprise(shop, tmp_path, 
     await shop.deploy(1)
     (tmp_path / "current").symlink_to("shop")
     monkeypatch.setenv("PWD", str(tmp_path / "current"))
-    assert "the cluster has stack shop" in await shop("deploy", code=1)
+    refusal = await shop("deploy", code=1)
+    assert "stack shop" in refusal and "--project-name" in refusal
     assert "no changes" in await shop("deploy -p shop")
 
 
@@ -154,7 +156,7 @@ async def test_a_file_outside_of_the_project_has_one_name_in_all_clones(shop, tm
 async def test_an_empty_name_of_a_volume_is_refused(shop):  # noqa: F811
     text = "services: {db: {image: db, volumes: ['a:/a']}}\nvolumes: {a: {name: '${UNSET_NAME}'}}"
     (shop.folder / "compose.yaml").write_text(text)
-    assert "volumes.a.name: the name is empty" in await shop("deploy", code=1)
+    assert re.search(r"volumes\.a\.name: .*empty", await shop("deploy", code=1))
 
 
 def test_a_flag_without_its_optional_value_is_not_an_empty_argument():

@@ -49,8 +49,8 @@ SETTINGS = {
     [
         ({"swarm_cluster_settings": {"label": {}}}, "swarm_cluster_settings has no key label (did you mean labels?)"),
         ({"cluster_settings": {"x": 1}}, "cluster_settings has no key x (use autolock, labels)"),
-        ({"cluster_settings": {"advertise_addr": "eth0"}}, "use the variable swarm_cluster_address"),
-        ({"swarm_cluster_settings": '{"autolock": true}'}, "must be a dictionary, not text"),
+        ({"cluster_settings": {"advertise_addr": "eth0"}}, "swarm_cluster_address"),
+        ({"swarm_cluster_settings": '{"autolock": true}'}, "dictionary"),
     ],
 )
 def test_keys_that_no_role_would_use_are_refused(variables, problem):

@@ -1,6 +1,7 @@
 """The verbs of `swarm` through the listener for access keys."""
 
 import asyncio
+import re
 import time
 from types import SimpleNamespace
 
@@ -73,7 +74,7 @@ async def test_view_reads_and_is_told_what_a_change_needs(ci):
         "run web id",
         "volume backup shop_a",
     ):
-        assert "needs the role deploy" in await ci(line, code=1), line
+        assert "role deploy" in await ci(line, code=1), line
 
 
 async def test_other_verbs_and_stacks_are_refused_before_any_change(shop, ci):  # noqa: F811
@@ -89,7 +90,8 @@ async def test_other_verbs_and_stacks_are_refused_before_any_change(shop, ci):  
 
 async def test_a_refusal_names_the_command_and_what_a_key_can_use(ci):
     await ci.deploy(1)
-    assert "`swarm explain --lose` is for administrators only" in await ci("explain --lose first", code=1)
+    refusal = await ci("explain --lose first", code=1)
+    assert "`swarm explain --lose`" in refusal and "administrators" in refusal
     for line in ("status", "top"):
         assert "`swarm ps`" in await ci(line, code=1), line
 
@@ -103,7 +105,8 @@ async def test_following_logs_ends_with_the_key(ci, monkeypatch):
         follow(reader)
 
     monkeypatch.setattr(logs._Reader, "follow", follow_after_removal)
-    assert "error: this access key was removed" in await ci(f"logs -f --until {time.time() + 30}", code=1)
+    refusal = await ci(f"logs -f --until {time.time() + 30}", code=1)
+    assert "removed" in refusal and "`swarm access add`" in refusal
 
 
 async def test_the_agent_compares_names_with_other_stacks_and_the_plan_warns_of_paths(shop, ci):  # noqa: F811
@@ -112,10 +115,10 @@ async def test_the_agent_compares_names_with_other_stacks_and_the_plan_warns_of_
     assert "cannot check" not in await shop("deploy -p blog")
     for allow in ([], ["network=back", "bind=/srv/pg"]):
         await change_grant(ci, allow=allow)
-        assert "on network back, the name db is taken" in await ci("deploy", code=1)
+        assert re.search(r"network back.* db .*taken", await ci("deploy", code=1))
     write(shop.folder, {"services": services})
     told = await ci("deploy")
-    assert "cannot check whether another stack writes to /srv/pg" in told
+    assert re.search(r"cannot check .*/srv/pg", told)
     assert "cannot check" not in await ci("deploy")
 
 
@@ -178,7 +181,7 @@ async def test_the_user_of_a_key_is_warned_before_it_expires(ci):
 
     assert "expires" not in await ci.deploy(1)
     await ci.door.store.update(add_old_key)
-    assert "warning: access key ci expires at" in await ci("ps")
+    assert re.search(r"warning: .*key ci expires", await ci("ps"))
 
 
 async def test_a_blank_variable_does_not_empty_a_config_with_a_contested_name(shop, ci):  # noqa: F811
@@ -213,7 +216,7 @@ async def test_a_volume_with_another_stacks_prefix_is_to_be_renamed(ci):
     await ci.door.store.update(lambda tx: tx.create(other))
     write(ci.folder, {"services": {"web": {"image": "web", "volumes": ["api_data:/d"]}}, "volumes": {"api_data": {}}})
     told = await ci("deploy", code=1)
-    assert "Rename the volume" in told and "borrowed" not in told and "--allow" not in told
+    assert re.search(r"shop_api_data.*Rename", told) and "borrowed" not in told and "--allow" not in told
 
 
 async def test_a_key_is_not_told_to_create_what_it_cannot_see(ci):

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import random
+import re
 import time
 
 import pytest
@@ -77,7 +78,8 @@ def recover(module):
 
 async def test_allow_mix_belongs_to_a_recovery(repository, recover, module):
     repository.append(FILES)
-    assert "needs state: recovered" in (await module("swarm_volume", name="data", allow_mix=True))["msg"]
+    refusal = (await module("swarm_volume", name="data", allow_mix=True))["msg"]
+    assert "allow_mix" in refusal and "state: recovered" in refusal
     assert (await recover(allow_mix=True))["volume"]["node"] == "spare"
 
 
@@ -105,7 +107,8 @@ async def test_a_volume_without_a_backup_keeps_waiting(upgraded, repository, rec
 
 async def test_a_dump_needs_consent_and_goes_into_a_second_volume(upgraded, repository, recover):
     repository.append(replace(FILES, dump=True))
-    assert "is a dump" in (await recover())["msg"]
+    refusal = (await recover())["msg"]
+    assert "a dump" in refusal and "empty: true" in refusal
     done = await recover(empty=True)
     assert done["recovery"]["dump_volume"] == "data-dump-aaaaaaaa" and "EMPTY on spare" in done["actions"][0]
     origins = {it.name: it.origin for it in upgraded.store.view().all(Volume)}
@@ -130,13 +133,15 @@ async def test_a_planned_move_names_the_backups_that_would_stay(upgraded, reposi
 
     await upgraded.store.update(keep_on_disk)
     planned = await module("swarm_volume", name="data", node="lost", check=True)
-    assert "1 backup in /mnt/backups/data on the disk of spare" in planned["volume"]["move_warning"]
+    assert re.search(r"1 backup .*/mnt/backups/data .*spare", planned["volume"]["move_warning"])
     assert planned["volume"]["move_warning"] in str(planned["warnings"])
 
 
 async def test_options_of_another_state_are_refused(module, recover):
-    assert "needs state: recovered" in (await module("swarm_volume", name="data", empty=True))["msg"]
-    assert "has no effect" in (await recover(adopt=True))["msg"]
+    refusal = (await module("swarm_volume", name="data", empty=True))["msg"]
+    assert "empty" in refusal and "state: recovered" in refusal
+    refusal = (await recover(adopt=True))["msg"]
+    assert "adopt" in refusal and "no effect" in refusal
 
 
 @pytest.fixture
@@ -215,5 +220,5 @@ async def test_the_consent_to_start_empty_does_not_cover_data_that_came_since(
             asyncio.run_coroutine_threadsafe(upgraded.store.update(lambda tx: tx.update(restored)), loop).result()
 
     intercept_posts(monkeypatch, restore_meanwhile)
-    assert "has changed since" in await recover_by(front_end, empty=True)
+    assert "changed since" in await recover_by(front_end, empty=True)
     assert (volume(upgraded).generation, volume(upgraded).origin) == (2, DataOrigin.RESTORE)

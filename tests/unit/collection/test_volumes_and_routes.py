@@ -1,6 +1,7 @@
 """The modules for managed volumes and HTTPS, against the agent's API. No control loop runs, so nothing moves."""
 
 import asyncio
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -60,7 +61,8 @@ async def test_the_settings_become_labels_and_stay_when_omitted(cluster, module)
         "swarm.http.local_ca": "off",
         "swarm.volumes": "managed",
     }
-    assert "is not an IP address" in (await module("swarm_cluster", trusted_proxies=["lb"]))["msg"]
+    refusal = (await module("swarm_cluster", trusted_proxies=["lb"]))["msg"]
+    assert "'lb'" in refusal and "IP address" in refusal
 
 
 async def test_a_new_binding_key_replaces_the_old_secret(cluster, module):
@@ -89,7 +91,8 @@ async def test_the_options_of_the_dns_provider_become_a_secret(cluster, module):
         assert result.get("changed") is changed, result
     assert [it["Spec"]["Name"] for it in (await cluster.call("GET", "/secrets"))[1]] == ["acme_dns_options_v2"]
     assert (await labels(cluster))["swarm.http.acme.dns_secret"] == "acme_dns_options_v2"
-    assert "must be one line" in (await module("swarm_cluster", acme_dns_options={"auth_token": None}))["msg"]
+    refusal = (await module("swarm_cluster", acme_dns_options={"auth_token": None}))["msg"]
+    assert "acme_dns_options" in refusal and "one line" in refusal
     await module("swarm_cluster", acme_dns_provider="", acme_dns_options={})
     assert await labels(cluster) == {}
 
@@ -106,7 +109,8 @@ async def test_volumes_are_listed_by_node(cluster, module):
     [volume] = (await module("swarm_volume_info", node="second"))["volumes"]
     assert (volume["name"], volume["state"], volume["size"], volume["backup"]["state"]) == ("data", "ready", 5, "none")
     assert (await module("swarm_volume_info", node="first"))["volumes"] == []
-    assert "no node has" in (await module("swarm_volume_info", node="third"))["msg"]
+    refusal = (await module("swarm_volume_info", node="third"))["msg"]
+    assert "no node" in refusal and "third" in refusal
 
 
 async def test_a_move_is_planned_started_once_and_awaited(cluster, module):
@@ -115,11 +119,11 @@ async def test_a_move_is_planned_started_once_and_awaited(cluster, module):
     assert planned["actions"] == ["moved volume data from second to first"] and not planned["volume"]["move"]
     assert (await module("swarm_volume", name="data", node="first", wait=False))["volume"]["move"]["target"] == "first"
     late = await module("swarm_volume", name="data", node="first", wait_timeout=0)
-    assert late["actions"] == [] and "is moving to first (prepare" in late["msg"]
+    assert late["actions"] == [] and "moving" in late["msg"] and "first (prepare" in late["msg"]
 
 
 async def test_a_volume_that_cannot_be_used_fails_the_module(cluster, module):
-    assert "manages no volume dat" in (await module("swarm_volume", name="dat"))["msg"]
+    assert "no volume dat" in (await module("swarm_volume", name="dat"))["msg"]
     await cluster.store.update(lambda tx: tx.update(replace(tx.get(HostVolumes, SECOND), report=VolumeReport())))
     assert "has vanished" in (await module("swarm_volume", name="data"))["msg"]
 
@@ -134,13 +138,15 @@ async def test_a_volume_is_removed_once(cluster, module, state, meanwhile):
 
 async def test_check_mode_needs_no_cluster(module):
     assert (await module("swarm_volume_info", check=True))["volumes"] == []
-    assert "does not exist yet" in warned(await module("swarm_volume", name="data", node="first", check=True))
+    warnings = warned(await module("swarm_volume", name="data", node="first", check=True))
+    assert "volume data" in warnings and "not exist" in warnings
 
 
 async def test_only_consent_removes_the_owner_of_a_volume(cluster, module):
     removal = {"name": "second", "state": "absent"}
     for check in (True, False):
-        assert "owns the volumes data" in (await module("swarm_node", force=True, check=check, **removal))["msg"]
+        refusal = (await module("swarm_node", force=True, check=check, **removal))["msg"]
+        assert "volumes data" in refusal and "abandon_volumes" in refusal
     assert (await module("swarm_node", abandon_volumes=True, **removal))["failed"]  # it is not down
     assert await labels(cluster, f"/nodes/{SECOND}") == {}
     assert (await module("swarm_node", abandon_volumes=True, force=True, **removal))["node"] == {}
@@ -150,7 +156,8 @@ async def test_a_drain_waits_for_a_used_volume_and_warns_about_an_unused_one(clu
     drain = {"name": "second", "availability": "drain", "wait_timeout": 0}
     assert "data stays on second" in warned(await module("swarm_node", **drain))
     await module("swarm_service", name="db", image="db", mounts=DATA, wait=False)
-    assert "is not drained after 0 s; last seen: volume data" in (await module("swarm_node", **drain))["msg"]
+    refusal = (await module("swarm_node", **drain))["msg"]
+    assert "not drained" in refusal and "0 s" in refusal and "volume data" in refusal
 
 
 async def test_a_node_label_without_an_effect_gives_a_warning(cluster, module):
@@ -176,13 +183,13 @@ async def test_a_volume_that_has_arrived_needs_its_tasks(cluster, module, monkey
     states = iter(["arriving"])
     monkeypatch.setattr(listing, "_condition", lambda *_: (next(states, "ready"), ""))
     late = await module("swarm_volume", name="data", wait_timeout=0)
-    assert late["msg"] == "volume data is on second, but after 0 seconds service db does not run: its task is new"
+    assert late["failed"] and re.search(r"volume data .*second.* 0 seconds.*service db .* new", late["msg"])
 
 
 async def test_a_router_that_does_not_serve_fails_the_module(cluster, module):
     failed = await module("swarm_node", name="second", router=True, wait_timeout=0)
-    assert "the router on second does not serve" in failed["msg"]
-    assert "the router on second" in (await module("swarm_ready", routers=True, wait_timeout=0))["msg"]
+    assert re.search(r"router .*second .*not serve", failed["msg"])
+    assert re.search(r"router .*second\b", (await module("swarm_ready", routers=True, wait_timeout=0))["msg"])
     assert (await module("swarm_node", name="second", router=False))["node"]["labels"] == {}
 
 

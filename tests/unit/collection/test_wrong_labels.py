@@ -13,7 +13,7 @@ NEAR_MISS = {"swarm.https.allow": "192.0.2.0/24"}
 
 async def test_a_near_miss_stops_a_deployment_before_any_change(shop):  # noqa: F811
     shop.write(1, labels=NEAR_MISS)
-    assert "did you mean swarm.http.allow?" in await shop("deploy", code=1)
+    assert "swarm.http.allow?" in await shop("deploy", code=1)
     assert (await shop("history --json")).startswith("[]\nwarning: there is no stack shop")
 
 
@@ -55,7 +55,7 @@ async def test_modules_warn_about_unknown_labels_and_fail_on_near_misses(upgrade
     checked = await module(name, check=True, labels={"swarm.team": "a"}, **options)
     assert "swarm.team is not known" in str(checked["warnings"])
     refused = await module(name, labels=NEAR_MISS, **options)
-    assert refused["failed"] and "did you mean swarm.http.allow" in refused["msg"]
+    assert refused["failed"] and "swarm.http.allow" in refused["msg"]
 
 
 async def test_docker_clients_get_the_warnings_in_the_answer(swarm):

@@ -47,7 +47,7 @@ LEDGER = """service create --name ledger --mount src=ledger,dst=/data --constrai
     --label swarm.volumes=managed --label swarm.http.host=ledger.test --label swarm.backup.password=password
     --label swarm.backup.repository=/var/backups/recorded --label swarm.backup.keep=3
     alpine sh -c 'echo kept > /data/file; exec httpd -f'"""
-VOLUMES = "volumes/ledger swarm-volumes"  # below the engine's data root
+VOLUMES = "volumes/ledger swarm-volumes swarm-logs"  # below the engine's data root
 
 
 def archive_of(commit, python):
@@ -123,14 +123,22 @@ def add_volume_and_route(manager):
     eventually(lambda: running(manager, "ledger"), timeout=120)
 
 
+def call(manager, method, path, body=None):
+    """Call the agent's own API. The only accepted error is that the release lacks the call."""
+    request = ["-X", method, *(["--json", json.dumps(body)] if body else []), f"http://agent/swarm-agent/v1/{path}"]
+    answer = run(["curl", "-s", "--unix-socket", str(manager.socket()), "--write-out", "\n%{http_code}", *request])
+    status = int(answer.lines[-1])
+    assert status < 300 or status == 404, answer
+
+
 def add_history(manager):
     """A stack that is gone, with a kept deployment and a retired secret. Releases before 0.6 record nothing."""
     manager.docker("secret create gone_key -", stdin="old")
     manager.docker(
         "service create -d --name gone_web -l com.docker.stack.namespace=gone --secret gone_key --replicas 0 alpine"
     )
-    url = "http://agent/swarm-agent/v1/deployments"
-    run(["curl", "-s", "--unix-socket", str(manager.socket()), "--json", '{"Stack": "gone"}', url])
+    inputs = {"Checkouts": ["recorder"], "Files": {"compose.yaml": "project"}, "Sources": {"PASSWORD": "cluster"}}
+    call(manager, "POST", "deployments", {"Stack": "gone", "Inputs": inputs})
     manager.docker("service rm gone_web")
     manager.docker("secret rm gone_key")
 
@@ -141,36 +149,39 @@ def add_failed_run(manager):
     eventually(lambda: "Failed" in manager.docker("service ps broken").out, timeout=120)
 
 
+def add_kept_log(manager):
+    """The log of a removed service, long enough to be compressed. Releases before 0.8 keep no logs."""
+    options = "-l com.docker.stack.namespace=logged --mode replicated-job --constraint node.role==manager"
+    manager.docker(f"service create --name logged_counter {options} alpine seq 500", timeout=120)
+    manager.docker("service rm logged_counter")
+
+
 def add_log_purge(manager):
     """Releases before 0.8 lack the call."""
-    url = "http://agent/swarm-agent/v1/logs?stack=gone"
-    run(["curl", "-s", "--unix-socket", str(manager.socket()), "-X", "DELETE", url])
+    call(manager, "DELETE", "logs?stack=gone")
 
 
 def add_maintenance(manager):
     """Releases before 0.8 lack the call."""
     labels = "-l com.docker.stack.namespace=closed -l swarm.http.host=closed.test"
     manager.docker(f"service create -d --name closed_web {labels} --replicas 0 alpine")
-    body = json.dumps({"Settings": {"Allow": ["::1"], "RetryAfter": 60, "Page": "<p>Zurück"}, "User": "recorder"})
-    url = "http://agent/swarm-agent/v1/maintenance/closed"
-    run(["curl", "-s", "--unix-socket", str(manager.socket()), "--json", body, url])
+    settings = {"Allow": ["::1"], "RetryAfter": 60, "Page": "<p>Zurück"}
+    call(manager, "POST", "maintenance/closed", {"Settings": settings, "User": "recorder"})
     manager.docker("service rm closed_web")
 
 
 def add_variable(manager):
-    """A stack's variable. Releases before 0.7 lack the call."""
-    body = json.dumps({"Set": {"PASSWORD": {"Data": "pa$$\n", "Files": [".env"]}}, "User": "recorder"})
-    url = "http://agent/swarm-agent/v1/variables/gone"
-    run(["curl", "-s", "--unix-socket", str(manager.socket()), "--json", body, url])
+    """A stack's variable with an earlier value. Releases before 0.7 lack the call."""
+    for value in ("earlier", "pa$$\n"):
+        change = {"Set": {"PASSWORD": {"Data": value, "Files": [".env"]}}, "User": "recorder"}
+        call(manager, "POST", "variables/gone", change)
 
 
 def add_access_key(manager):
     """Releases before 0.7 lack the call."""
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + "A" * 43
     grant = {"Role": "deploy", "Stacks": ["gone"], "Allow": ["bind=/srv"]}
-    body = json.dumps({"Name": "ci", "PublicKey": key, "Grant": grant, "ExpiresAt": "2999-01-01"})
-    url = "http://agent/swarm-agent/v1/access-keys"
-    run(["curl", "-s", "--unix-socket", str(manager.socket()), "--json", body, url])
+    call(manager, "POST", "access-keys", {"Name": "ci", "PublicKey": key, "Grant": grant, "ExpiresAt": "2999-01-01"})
 
 
 def add_receiver(manager):
@@ -228,6 +239,7 @@ def record(commit, lab):
         add_volume_and_route(manager)
         add_history(manager)
         add_failed_run(manager)
+        add_kept_log(manager)
         add_log_purge(manager)
         add_maintenance(manager)
         add_variable(manager)

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
-from typing import IO
+from typing import IO, cast
 
 from ..api.answers import Json
 from ..api.client import SOCKET
@@ -143,12 +143,12 @@ class LocalEngine:
         with subprocess.Popen(
             command, env=self.environment, stdin=nothing, stdout=subprocess.PIPE, stderr=nothing
         ) as cli:
-            assert cli.stdout is not None
+            archive = cast("IO[bytes]", cli.stdout)
             try:
-                copy_small_files(cli.stdout, file, limit)
+                copy_small_files(archive, file, limit)
             except tarfile.TarError as error:
                 raise ClientError(f"cannot read the output of docker save: {error}") from None
-            cli.stdout.read()
+            archive.read()
         if cli.returncode:
             raise ClientError(f"docker save failed with exit code {cli.returncode}")
 

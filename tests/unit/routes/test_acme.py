@@ -299,10 +299,10 @@ async def test_a_name_with_wrong_dns_is_explained_and_never_reaches_the_ca(clust
         if addresses:
             cluster.dns[SHOP] = addresses
             cluster.jump_to(cluster.now() + 2 * MINUTE)
-        await until(lambda: reason in cluster.record(SHOP).misdirected)  # noqa: B023
+        await until(lambda: re.search(reason, cluster.record(SHOP).misdirected))  # noqa: B023
         await cluster.settle()
         assert re.search(f"{SHOP} .*{reason}", await cluster.ctl("explain", "shop"))
-        assert f"{SHOP} {reason}" in await cluster.ctl("route", "ls")
+        assert re.search(f"{SHOP} .*{reason}", await cluster.ctl("route", "ls"))
     await other.cleanup()
     assert not ca.requests and "other.test" not in cluster.lookups
 

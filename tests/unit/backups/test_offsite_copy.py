@@ -142,7 +142,7 @@ async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_form
     await site.remove("host1")
     await bench.store.update(offsite.pause_restored_copy)
     assert "offsite resume" in site.problem()
-    with pytest.raises(ClientError, match=r"-mistyped .*no state backups.* restored"):
+    with pytest.raises(ClientError, match=r"-mistyped/_state .*no state backups.* restored"):
         await site.set(f"{server[0]}-mistyped", server[1])
 
     before = sorted((tmp_path / "far").rglob("*"))

@@ -166,7 +166,13 @@ def targets(tree: Path) -> Iterator[str]:
         yield from (f"make {name}" for name in names.split() if not name.startswith("lane-"))
 
 
-READERS = (variables, playbooks, plugins, commands, labels, settings, targets, routes, metrics)
+def stored_fields(tree: Path) -> Iterator[str]:
+    """The fields and enum values in the raft log. Releases before 0.5 have no table of kinds, so they list none."""
+    if (tree / "agent/swarm_agent/model/kinds.py").exists():
+        yield from run_in(tree, HERE / "stored_fields.py")
+
+
+READERS = (variables, playbooks, plugins, commands, labels, settings, targets, routes, metrics, stored_fields)
 
 
 def names_of(tree: Path) -> list[str]:

@@ -24,6 +24,7 @@ KINDS = {
     names.labels: {"label", "environment"},
     names.settings: {"setting"},
     names.targets: {"make"},
+    names.stored_fields: {"stored"},
 }
 
 

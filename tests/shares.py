@@ -29,6 +29,7 @@ USUAL_LABS = 3
 COUNTING = (
     "tests/lab/test_rolling_load.py",
     "tests/lab/test_router.py",
+    "tests/lab/test_story.py",
     "tests/operations/test_upgrade_folders.py",
     "tests/operations/test_upgrade_from_release.py",
 )

@@ -1,7 +1,7 @@
 """The first hour of an operator who has only the collection's tarball: no clone, root login or package index.
 
 The hosts already run Docker and containers. They have private addresses, and Ansible reaches them at public ones. The
-test forms a cluster and upgrades it. No container may be disturbed.
+test forms a cluster and upgrades it. No container may restart, and only a restart of the engine may fail a request.
 """
 
 from __future__ import annotations
@@ -91,6 +91,15 @@ def started(lab: Lab) -> dict[str, str]:
     return {host.name: host.engine(form).out for host in lab}
 
 
+def read_engine_restart(host: Host) -> tuple[float, float]:
+    """Return when the engine last stopped and was ready again. Hosts share this machine's monotonic clock."""
+    stopped, ready = (
+        int(host.exec(f"systemctl show docker --value --property Active{event}TimestampMonotonic").out) / 1e6
+        for event in ("Exit", "Enter")
+    )
+    return stopped, ready
+
+
 @pytest.fixture
 def operator(lab: Lab, tmp_path: Path) -> Operator:
     """An operator with three prepared hosts and the collection in an empty folder."""
@@ -116,8 +125,13 @@ def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> N
     first, second, *_ = lab
     before = started(lab)
     with Load(lab, 18080) as load:
-        operator.play("site")
-    assert not load.failures and started(lab) == before
+        output = " ".join(operator.play("site").split())
+    assert started(lab) == before
+    restarts = {host.address: read_engine_restart(host) for host in lab}  # Docker 28.0 to 29.2 needs one
+    for address, begun, ended in load.failed_periods:
+        stopped, ready = restarts[address]
+        assert stopped <= ended and begun <= ready, load.failures
+        assert "may refuse connections" in output
     # Traffic between hosts stays on the private network.
     assert [host.docker("info --format {{.Swarm.NodeAddr}}").out for host in (first, second)] == [
         first.address,

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -23,6 +24,7 @@ class Load:
         self.port = port
         self.asked = 0
         self.failures: list[str] = []
+        self.failed_periods: list[tuple[str, float, float]] = []  # address, begin and end on the monotonic clock
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -38,11 +40,13 @@ class Load:
     def _run(self) -> None:
         while not self._stop.is_set():
             address = self.addresses[self.asked % len(self.addresses)]
+            begun = time.monotonic()
             try:
                 with urllib.request.urlopen(f"http://{address}:{self.port}/", timeout=10) as answer:
                     answer.read()
             except (OSError, urllib.error.URLError) as error:
                 self.failures.append(f"{address}: {error}")
+                self.failed_periods.append((address, begun, time.monotonic()))
             self.asked += 1
             self._stop.wait(0.02)
 

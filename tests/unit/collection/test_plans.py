@@ -156,7 +156,7 @@ def test_each_finding_names_the_problem_and_the_fix(change: dict[str, Any], chec
     ("action", "live", "agent", "fate"),
     [
         ("reload", True, False, "keep running; the engine does not restart"),
-        ("restart", True, True, "keep running while the engine restarts"),
+        ("restart", True, True, "keep running while the engine restarts for its new options, but published ports"),
         ("restart", False, True, "STOP"),
         ("", True, False, "keep running; the engine does not restart"),
     ],

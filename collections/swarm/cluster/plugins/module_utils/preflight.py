@@ -123,7 +123,10 @@ def containers_notice(facts):
     if action == "restart" and not change["live-restore"]:
         fate = "STOP, because the engine restarts and swarm_engine_daemon_options turns live-restore off"
     elif action == "restart":
-        fate = "keep running while the engine restarts for its new options"
+        fate = (
+            "keep running while the engine restarts for its new options, "
+            "but published ports may refuse connections for a few seconds"
+        )
     else:
         fate = "keep running; the engine does not restart"
     return f"{len(names)} running container{'s' if len(names) > 1 else ''} ({listed}) will {fate}."

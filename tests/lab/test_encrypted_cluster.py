@@ -59,7 +59,7 @@ def readable(lab, site):
     third.engine("exec", third.engine("ps -q --filter name=app").out, "python3", "-c", query)
     end = f"import socket; socket.socket(type=2).sendto(b'the end of the capture', ('{second.address}', 9))"
     third.exec("python3", "-c", end)
-    return set(eventually(lambda: second.exec("cat /run/seen; test -e /run/seen"), WAIT).out.split())
+    return set(eventually(lambda: second.exec("cat /run/seen"), WAIT).out.split())
 
 
 def report(site):

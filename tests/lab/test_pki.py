@@ -328,7 +328,7 @@ def test_keys_and_secrets_do_not_leak_through_files_or_logs(managers):
     shown = [first.docker("swarm unlock-key -q").out, first.docker("swarm join-token -q manager").out]
     eventually(lambda: all(locked_on_disk(host) for host in managers))
     for host in managers:
-        assert host.exec(f"find {STATE} -perm /077").out == ""
+        assert host.exec(f"find -L {STATE} -perm /077").out == ""  # the mode of a link means nothing
         assert host.exec(f"grep -rl very-hidden-word {STATE} || true").out == ""
         log = host.exec("journalctl -u swarm-agent --no-pager").out
         for secret in ("very-hidden-word", "dmVyeS1oaWRkZW4td29yZA", "PRIVATE KEY", *shown):

@@ -20,7 +20,7 @@ from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
 __all__ = ["lab"]
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(3 * 3600)]
+pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(3 * 3600)]
 
 PORT = 8123
 IMPORT_BUSYBOX = """
@@ -48,10 +48,10 @@ def first(lab: Lab, arm: ArmHost, tmp_path_factory: pytest.TempPathFactory) -> H
     }
     inventory = tmp_path_factory.mktemp("inventory") / "arm.json"
     inventory.write_text(json.dumps({"workers": {"hosts": {NAME: variables}}}))
+    settings = {"swarm_cluster_settings": {"heartbeat": "2m"}}  # an emulated host must not count as dead
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tests.support.playbooks.PATIENCE", 3 * PATIENCE)
-        play("site.yml", "-i", str(inventory))
-    lab.host("host1").docker("swarm update --dispatcher-heartbeat 2m")  # an emulated host must not count as dead
+        play("site.yml", "-i", str(inventory), "-e", json.dumps(settings))
     return lab.host("host1")
 
 

@@ -124,11 +124,12 @@ def add_volume_and_route(manager):
 
 
 def call(manager, method, path, body=None):
-    """Call the agent's own API. The only accepted error is that the release lacks the call."""
+    """Call the agent's own API, and return whether the release has the call. No other error is accepted."""
     request = ["-X", method, *(["--json", json.dumps(body)] if body else []), f"http://agent/swarm-agent/v1/{path}"]
     answer = run(["curl", "-s", "--unix-socket", str(manager.socket()), "--write-out", "\n%{http_code}", *request])
     status = int(answer.lines[-1])
     assert status < 300 or status == 404, answer
+    return status < 300
 
 
 def add_history(manager):
@@ -162,12 +163,14 @@ def add_log_purge(manager):
 
 
 def add_maintenance(manager):
-    """Releases before 0.8 lack the call."""
+    """A route in maintenance and with an error page. Routers save both pages. Releases before 0.8 lack the call."""
     labels = "-l com.docker.stack.namespace=closed -l swarm.http.host=closed.test"
     manager.docker(f"service create -d --name closed_web {labels} --replicas 0 alpine")
     settings = {"Allow": ["::1"], "RetryAfter": 60, "Page": "<p>Zurück"}
-    call(manager, "POST", "maintenance/closed", {"Settings": settings, "User": "recorder"})
-    manager.docker("service rm closed_web")
+    if call(manager, "POST", "maintenance/closed", {"Settings": settings, "User": "recorder"}):
+        manager.docker("config create closed_sorry -", stdin="<p>Störung")
+        page = "--label-add swarm.http.error_page=closed_sorry --label-add swarm.http.compress=true"
+        manager.docker(f"service update -d {page} closed_web")
 
 
 def add_variable(manager):

@@ -9,10 +9,12 @@ import random
 import tarfile
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from swarm_agent.identity.keys import NodeKeys, load_certificate
 from swarm_agent.identity.state import FORMAT, StateError, StateFolder
+from swarm_agent.logs.host import HostLogs
 from swarm_agent.manager.control import levels
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.kinds import BY_NAME, KINDS
@@ -21,6 +23,7 @@ from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
 from swarm_agent.model.requests import RestoreRequest
 from swarm_agent.model.routing.route_messages import RouteTable
 from swarm_agent.model.session import Welcome
+from swarm_agent.model.stack.logs import LogQuery
 from swarm_agent.model.volume.volume_messages import Marker, MarkerState
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node import state_backup
@@ -165,7 +168,24 @@ def test_a_router_opens_its_saved_routes(release):
     key = load_certificate(folder, None).key
     table = SealedFile(folder.router / "routes", RouteTable).load(key)
     assert [route.host for route in table.routes] == [name for it in table.certificates for name in it.names] != []
+    written = SealedFile(folder.router / "routes", dict).load(key)
+    assert lost(written, json.loads(msgspec.json.encode(table))) == []
+    assert bool(table.error_pages and table.maintenance) == (LEVELS[release.name] >= V0_8)
     assert SealedFile(folder.router / "welcome", Welcome).load(key).node.id == folder.load().node_id
+
+
+@pytest.mark.parametrize("release", WITH_VOLUMES, indirect=True)
+async def test_a_host_finds_the_kept_log_of_a_removed_service(release):
+    folder, data_root = release.folder("manager"), release.unpacked("manager-volumes")
+    logs = HostLogs(folder.load().node_id, lambda: data_root, folder.worker, budget=10**9, days=36500)
+    logs.start()
+    try:
+        answer = b"".join([chunk async for chunk in logs.search(LogQuery(stack="logged"), purge="")])
+    finally:
+        await logs.stop(leave=False)
+    _sources, *entries = [json.loads(line) for line in answer.splitlines() if line]
+    written = [str(number) for number in range(1, 501)] if LEVELS[release.name] >= V0_8 else []
+    assert [entry["Text"] for entry in entries] == written
 
 
 async def test_a_backup_is_restored_to_a_running_cluster(release, hosts):

@@ -16,7 +16,7 @@ from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, 
 from swarm_agent.model.backup.backups import BackupPlan, BackupState, Snapshot
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import NodeStatus
-from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.model.times import SECOND, rfc3339, seconds_between
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_cli.main import main
@@ -91,7 +91,8 @@ async def test_check_mode_gives_the_backup_and_its_age_and_a_run_restores_it_onc
     repository.append(FILES)
     planned = await recover(check=True)
     assert planned["changed"] and volume(upgraded).node_id == LOST
-    assert planned["recovery"]["backup"]["id"] == FILES.id and 7200 <= planned["recovery"]["backup"]["age"] < 9000
+    backup, age_now = planned["recovery"]["backup"], seconds_between(FILES.time, rfc3339(time.time_ns()))
+    assert backup["id"] == FILES.id and 7200 <= backup["age"] <= age_now + 1
     done = await recover()
     assert (done["actions"], done["volume"]["node"], done["volume"]["state"]) == (planned["actions"], "spare", "ready")
     again = await recover(empty=True)

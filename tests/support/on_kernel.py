@@ -86,6 +86,8 @@ def copy() -> None:
         for distribution in distributions():
             for file in distribution.files or ():
                 path = Path(str(file.locate()))
+                if file.name.startswith("__editable__"):
+                    continue  # these hooks point to this machine's checkout, and double the time of each Python start
                 if ".." not in file.parts and path.is_file() and path not in done:
                     done.add(path)
                     archive.add(path, f"{PACKAGES}/{file}")
@@ -111,6 +113,7 @@ def main(arguments: list[str]) -> int:
     try:
         playbook("lab_state=present")
         copy()
+        subprocess.run(ssh("/root/tree/tests/support/long_slices.sh"), check=True)
         # The conftest is for tests with lab hosts and would need Ansible.
         options = "--noconftest -p tests.support.bed_fixture -p no:cacheprovider -o timeout=0"
         pytest = f"timeout {MINUTES * 60} python3 -m pytest {options}"

@@ -18,10 +18,15 @@
       changed_when: false
       register: prepare_archive
 
-- name: Distribute the service image
+- name: Prepare the hosts
   hosts: managers:workers
   gather_facts: false
   tasks:
+    - name: Lengthen the time slices of emulated processors
+      ansible.builtin.script:
+        cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/support/long_slices.sh"
+      changed_when: true
+
     - name: Copy the image archive to the hosts
       ansible.builtin.copy:
         src: "{{ hostvars['localhost'].prepare_archive.stdout }}"

@@ -120,4 +120,6 @@ async def main(services: int = 1000, tasks: int = 10, balancer: str = "auto") ->
 
 
 if __name__ == "__main__":
+    if subprocess.check_output(["ip", "route"]):
+        sys.exit(f"This benchmark changes links and firewall rules, so it needs a new network namespace.\n\n{__doc__}")
     asyncio.run(main(*map(int, sys.argv[1:3]), *sys.argv[3:]))

@@ -23,6 +23,7 @@ from swarm_agent.worker.log_limit import OPTIONS, LogLimit
 from tests.support import programs
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.support.waiting import eventually, until
+from tests.unit.api.kit import SmallNode, open_door
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
 
@@ -104,6 +105,57 @@ async def test_an_unnamed_stage_goes_with_its_build(host, engine):
     host.upkeep.order(ImageOrders())
     await until(lambda: old not in host.sharing.arrivals.known)
     assert {theirs, old, new} & set(engine.docker("images", "-aq", "--no-trunc").split()) == {theirs, new}
+
+
+@contextlib.asynccontextmanager
+async def running_build(host, engine, folder):
+    """A build through the agent's socket, whose client never sends the context and then disconnects."""
+    async with open_door(folder, engine.socket, SmallNode(image_upkeep=host.upkeep)) as door:
+        reader, writer = await asyncio.open_unix_connection(door.path)
+        with contextlib.closing(writer):
+            writer.write(b"POST /build HTTP/1.1\r\nHost: x\r\nContent-Length: 9999\r\nExpect: 100-continue\r\n\r\n")
+            assert b"100 Continue" in await reader.readline()
+            yield
+
+
+async def test_no_image_is_removed_during_a_build(host, engine, tmp_path):
+    old, _ = [await host.deploy(text) for text in ("during1", "during2")]
+    async with running_build(host, engine, tmp_path):
+        host.upkeep.start()
+        host.upkeep.order(ImageOrders())
+        await until(lambda: len(host.reports) > 4)  # each sweep follows a report
+        assert old in await list_images(host.api)
+    await until(lambda: old not in host.sharing.arrivals.known)
+    assert old not in await list_images(host.api)
+
+
+async def test_a_host_with_low_disk_space_removes_images_during_a_build(host, engine, tmp_path, small):
+    old, _ = [await host.deploy(text) for text in ("low1", "low2")]
+    (small / "filler").write_bytes(bytes(1_000_000))
+    assert await host.upkeep.check_disks(small)
+    async with running_build(host, engine, tmp_path):
+        host.upkeep.start()
+        host.upkeep.order(ImageOrders())
+        await until(lambda: old not in host.sharing.arrivals.known)
+        assert old not in await list_images(host.api)
+
+
+async def test_a_build_waits_for_a_removal_that_has_begun(host, engine, tmp_path, monkeypatch):
+    for text in ("begun1", "begun2"):
+        await host.deploy(text)
+    steps = []
+
+    async def remove_slowly(*_):
+        steps.append("begun")
+        await asyncio.sleep(1)
+        steps.append("ended")
+
+    monkeypatch.setattr(cleanup.ImageCleaner, "_remove", remove_slowly)
+    host.upkeep.start()
+    host.upkeep.order(ImageOrders())
+    await until(lambda: steps)
+    async with running_build(host, engine, tmp_path):
+        assert steps[-1] == "ended"
 
 
 async def test_a_pull_is_the_clusters_unless_the_owner_had_that_name(host):

@@ -77,7 +77,8 @@ class FrontDoor(SocketServer):
                 if target is None or isinstance(target, RemoteTarget):
                     to = "engine" if target is None else f"engine of node {target.node_id}"
                     audit.record(head.method, path, caller, to=to)
-                    await self._proxy(head, reader, writer, target)
+                    async with self._protect_build(head.method, path):
+                        await self._proxy(head, reader, writer, target)
                     return False
                 found = target, ""
             upload = http1.body_pieces(head, reader, writer) if found[0] in calls.UPLOADS else None
@@ -111,6 +112,12 @@ class FrontDoor(SocketServer):
                 return await handler(context)
         except Exception as error:
             return failure(request, error)
+
+    def _protect_build(self, method: str, path: str) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return a context that pauses the removal of images if the request is a build."""
+        if (method, path) == ("POST", "/build") and self._node.image_upkeep is not None:
+            return self._node.image_upkeep.cleaner.pause_for_build()
+        return contextlib.nullcontext()
 
     async def _proxy(
         self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: RemoteTarget | None

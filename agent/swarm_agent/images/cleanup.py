@@ -7,8 +7,10 @@ from somebody else belongs to the host's owner. Nothing is removed by force.
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -83,6 +85,22 @@ class ImageCleaner:
     def __init__(self, engine: EngineHttp, arrivals: Arrivals) -> None:
         self._engine, self._arrivals = engine, arrivals
         self._idle: dict[str, float] = {}  # image id → since when it is unused
+        self._running_builds = 0
+        self._removing = asyncio.Lock()
+
+    @contextlib.asynccontextmanager
+    async def pause_for_build(self) -> AsyncIterator[None]:
+        """Wait for the current removal, and start no other one unless it is urgent, as with low disk space.
+
+        For each step, the classic builder lists the children of the step's base image and then reads each child. If
+        one is removed in between, even an unrelated one, the build fails with "unable to find image".
+        """
+        async with self._removing:
+            self._running_builds += 1
+        try:
+            yield
+        finally:
+            self._running_builds -= 1
 
     async def sweep(self, listed: Mapping[str, ImageInfo], rules: Retention, now: float, at_once: bool = False) -> None:
         """`listed`: the engine's images, read after the time `now`."""
@@ -100,7 +118,9 @@ class ImageCleaner:
             else:
                 idle[image] = max(self._idle.get(image, now), arrival.came)
                 if (at_once or now - idle[image] >= SETTLE) and is_due(arrival, known, rules, now):
-                    await self._remove(info, arrival)
+                    async with self._removing:
+                        if at_once or rules.short or not self._running_builds:
+                            await self._remove(info, arrival)
         self._idle = idle
         self._arrivals.save()
 

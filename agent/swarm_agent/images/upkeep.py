@@ -59,7 +59,7 @@ class ImageUpkeep:
         self._sharing, self._spares, self._arrivals = sharing, sharing.spares, sharing.arrivals
         self._keep, self._publish = keep, publish
         self._engine = EngineHttp(sharing.engine.socket)  # in its newest API version, which tells an image's origin
-        self._inventory, self._cleaner = Inventory(self._engine), ImageCleaner(self._engine, self._arrivals)
+        self._inventory, self.cleaner = Inventory(self._engine), ImageCleaner(self._engine, self._arrivals)
         self._cache = build_cache.BuildCache(sharing.folder / "builds.json", sharing.engine)
         self._orders: ImageOrders | None = None
         self._report = ImageReport()
@@ -88,7 +88,7 @@ class ImageUpkeep:
         try:
             if leave and self._arrivals.known:
                 now = time.time()
-                await self._cleaner.sweep(await list_images(self._engine), Retention(None, 0), now, at_once=True)
+                await self.cleaner.sweep(await list_images(self._engine), Retention(None, 0), now, at_once=True)
         except EngineError as error:
             log.info("cannot remove unused images: %s", error)
         finally:
@@ -155,7 +155,7 @@ class ImageUpkeep:
             if orders is not None:
                 await self._tell()
         if orders is self._orders:
-            await self._cleaner.sweep(listed, Retention(needed, self._keep, bool(self._short)), now)
+            await self.cleaner.sweep(listed, Retention(needed, self._keep, bool(self._short)), now)
 
     async def _tell(self) -> None:
         async with self._reporting:  # so that an older list of spares never follows a newer one

@@ -187,8 +187,7 @@ Load average at the start of each round: {loads}. It includes the start of the h
   and every 200 ms about 100 services.
 - This project's agent runs beside the engine, Swarm inside it. So the idle figures of `agent` come on top of an
   engine's; those of `dockerd` contain it.
-- The lowest idle memory of a worker is that of a new worker. From the second round on, its process has also been a
-  manager.
+- A worker's idle memory is lowest in the first round. In later rounds, the same process has been a manager before.
 - Services restart without delay, update two tasks at a time with the default monitor, and use an image that stops at
   once.
 - A round has 15 short turns for names and traffic, and 3 for web requests.

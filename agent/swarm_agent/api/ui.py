@@ -46,7 +46,7 @@ log = logging.getLogger(__name__)
 
 EVENT_STREAM = "text/event-stream"
 DEBOUNCE = 0.25  # seconds for which changes are batched
-PAUSE_FACTOR = 50  # updates may use 1/50 of the time, so a busy cluster adds delay, not CPU load
+PAUSE_FACTOR = 50  # updates may use 1/50 of a core, so a busy cluster adds delay, not CPU load
 REFRESH_INTERVAL = 3.0  # seconds after which the overview is refreshed even if the store has not changed
 KEEP_ALIVE = 15.0  # idle seconds after which a page gets a keep-alive comment
 AGENT_TIMEOUT = 3.0  # seconds for a node's own agent to answer
@@ -209,10 +209,10 @@ class OverviewFeed:
             while node.manager() is manager:
                 if await is_set_within(self._changed, REFRESH_INTERVAL):
                     await asyncio.sleep(DEBOUNCE)
-                began = time.perf_counter()
+                began = time.thread_time()  # elapsed time would multiply each stall of an overloaded host
                 self.tracker.own_faults = {manager.node_id: node.faults}
                 self._update(manager)
-                await asyncio.sleep((time.perf_counter() - began) * PAUSE_FACTOR)
+                await asyncio.sleep((time.thread_time() - began) * PAUSE_FACTOR)
         except ClusterError as error:
             log.info("stopped updating the web page: %s", error)
         except Exception:

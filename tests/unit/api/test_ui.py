@@ -1,14 +1,24 @@
-"""The web page's event stream, for a page that reads slowly."""
+"""The web page's event stream, for a page that reads slowly and on a host that stalls."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
+import time
 
 import pytest
 
 from swarm_agent.api import ui
 from tests.unit.api.kit import Door, make_node
+
+
+@pytest.fixture(autouse=True)
+def without_garbage_collection():
+    """A collection of the test process's large heap would count as the CPU time of an update."""
+    gc.disable()
+    yield
+    gc.enable()
 
 
 @pytest.mark.parametrize(("missed", "kinds"), [(2, [b"change", b"change"]), (3, [b"state"])])
@@ -28,3 +38,22 @@ async def test_a_slow_page_gets_the_missed_changes_or_the_full_state(
     assert [line.removeprefix(b"event: ") for line in part.splitlines() if line.startswith(b"event: ")] == kinds
     assert all(b"extra%d" % number in part for number in range(missed))
     assert not ui._feeds, "the feed stops with its last page"
+
+
+async def test_a_stall_of_the_host_does_not_lengthen_the_pause_between_updates(swarm, monkeypatch):
+    update, stalls = ui.OverviewFeed._update, [1.0]
+
+    def update_with_stall(feed, manager):
+        update(feed, manager)
+        if stalls:
+            time.sleep(stalls.pop())
+
+    monkeypatch.setattr(ui.OverviewFeed, "_update", update_with_stall)
+    stream = ui._stream(swarm.node.manager(), swarm.node)
+    async with asyncio.timeout(ui.PAUSE_FACTOR / 2), contextlib.aclosing(stream) as parts:
+        await anext(parts)
+        await anext(parts)
+        for name in ("host-before", "host-after"):
+            await swarm.store.update(lambda tx, name=name: tx.create(make_node(name, name)))
+            while name.encode() not in (part := await anext(parts)):
+                assert part.startswith(b"event: change"), "the page got a keep-alive comment before the change"

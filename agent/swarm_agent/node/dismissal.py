@@ -72,7 +72,8 @@ class DismissalWatch:
         self._told: set[str] = set()
         self._task: asyncio.Task[None] | None = None
         self.checked = asyncio.Event()
-        self._is_refused = False  # in this round; see expired_manager.py
+        self._refusals = expired_manager.Refusals(manager.certificates)
+        self._is_refused = False  # in this round
         self.dismissed = False
 
     def start(self) -> None:
@@ -118,13 +119,15 @@ class DismissalWatch:
                 await asyncio.sleep(CERTIFICATE_RETRY)
                 continue
             self._is_refused = False
-            seconds = PATIENCE if self.checked.is_set() else FIRST_PATIENCE
+            is_urgent = not self.checked.is_set() and self._manager.certificates.temporary is None
+            seconds = FIRST_PATIENCE if is_urgent else PATIENCE
             try:
                 asking = [self._ask(address, seconds) for address in self._unheard_members()]
                 await asyncio.gather(*asking, *map(self._tell, self._lost_managers()))
             except Exception:  # keep watching
                 log.exception("cannot compare this manager with the others")
-            if not self._is_refused:
+            # A readmission during the round may have made this node a worker.
+            if not self._is_refused and not self._lacks_certificate():
                 self.checked.set()
             await asyncio.sleep(PERIOD)
 
@@ -136,8 +139,9 @@ class DismissalWatch:
     async def _ask(self, address: str, seconds: float) -> None:
         if (other := await self.exchange(address, seconds)) is not None:
             self.heed(other)
-            if other.has_leader and await expired_manager.is_refused(self._manager.certificates, address, seconds):
-                self._is_refused = True
+        has_leader = other is not None and other.has_leader
+        if await self._refusals.forbids_leading(address, seconds, has_leader=has_leader):
+            self._is_refused = True
 
     async def _tell(self, address: str) -> None:
         if await self.exchange(address, PATIENCE) is not None:

@@ -1,8 +1,8 @@
 """Keeps former managers from renewing each other's expired certificates.
 
 After --force-new-cluster, two of them still are a quorum of the old log. They can elect each other with temporary
-certificates (identity/expiry.py). So such a manager runs no control loop, and signs nothing, while a working cluster
-refuses it.
+certificates (identity/expiry.py). So such a manager runs no control loop, and signs nothing, once a working cluster
+has refused it.
 """
 
 from __future__ import annotations
@@ -17,12 +17,27 @@ def cannot_ask(certificates: CertificateStore) -> bool:
     return (certificates.expired and certificates.temporary is None) or certificates.stored.identity.role != "manager"
 
 
-async def is_refused(certificates: CertificateStore, address: str, seconds: float) -> bool:
-    """Whether the manager at the address refuses this one's temporary certificate."""
-    if certificates.temporary is None:
+class Refusals:
+    """The managers that have refused this one's temporary certificate. A refusal holds until the same manager accepts
+    the certificate. Silence does not end it, because the manager may only be restarting."""
+
+    def __init__(self, certificates: CertificateStore) -> None:
+        self._certificates = certificates
+        self._addresses: set[str] = set()
+
+    async def forbids_leading(self, address: str, seconds: float, *, has_leader: bool) -> bool:
+        """Return whether the manager at the address keeps this one waiting. It is asked only while it `has_leader`."""
+        if self._certificates.temporary is None:
+            return False
+        if not has_leader:
+            return address in self._addresses
+        try:  # without a member's id, the request ends after the check of the certificate
+            await call("GET", address, "/v1/raft", self._certificates.client_context(), connect_timeout=seconds)
+        except RemoteError as error:
+            if error.status == Forbidden.status:
+                self._addresses.add(address)
+                return True
+        except ClusterError:
+            return True  # the next round decides
+        self._addresses.discard(address)
         return False
-    try:  # without a member's id, the request ends after the check of the certificate
-        await call("GET", address, "/v1/raft", certificates.client_context(), connect_timeout=seconds)
-    except ClusterError as error:
-        return isinstance(error, RemoteError) and error.status == Forbidden.status
-    return False

@@ -5,14 +5,17 @@ import datetime
 import random
 import re
 from dataclasses import replace as changed
+from unittest import mock
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.background import is_set_within
 from swarm_agent.identity import expiry
 from swarm_agent.identity.state import StateFolder
 from swarm_agent.management.management_client import RemoteError, call, request_readmission
+from swarm_agent.management.server import peers
 from swarm_agent.manager.control import nodes as node_control
 from swarm_agent.manager.control import roots
 from swarm_agent.model.errors import HOST_REMOVED, BadRequest, ClusterError, Unavailable
@@ -22,6 +25,8 @@ from swarm_agent.model.report.quorum import QuorumRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest
 from swarm_agent.model.specs import CAConfig, SwarmSpec
 from swarm_agent.model.times import parse_rfc3339
+from swarm_agent.node import dismissal
+from swarm_agent.node.role_switch import RoleSwitch
 from swarm_agent.overview.hosts import node_problem
 from swarm_agent.pki import authority, locking, tls
 from swarm_agent.pki.authority import Authority
@@ -239,24 +244,69 @@ async def test_former_managers_form_no_second_cluster_after_a_recovery(site, cap
     assert "is now the leader" not in caplog.text
 
 
-async def test_former_managers_do_not_renew_each_other_after_a_forced_new_cluster(site, caplog):
+@pytest.fixture
+async def former(site, monkeypatch):
+    """Two expired managers that have elected each other, after m1 forced a new cluster."""
+    monkeypatch.setattr(dismissal, "PERIOD", 0.2)
     await site.form("m2", "m3")
     await site.age("m1", "m2", "m3")
     survivor = await site.start("m1")
     await until(lambda: survivor.membership.certificates.temporary, PATIENCE)
     await survivor.init(InitRequest(force_new_cluster=True))
     await site.active("m1")
-    caplog.clear()
-    caplog.set_level("INFO")
-    former = [await site.start(name) for name in ("m2", "m3")]
-    await until(lambda: any(node.manager().raft.is_leader for node in former), PATIENCE, despite=(Unavailable,))
-    await asyncio.sleep(1)  # a leader's loops would have started
-    assert all("`swarm init`" in node.error for node in former)
+    nodes = [await site.start(name) for name in ("m2", "m3")]
+    await until(lambda: any(node.manager().raft.is_leader for node in nodes), PATIENCE, despite=(Unavailable,))
+    await asyncio.gather(*map(wait_for_whole_round, nodes))
+    return nodes
+
+
+async def wait_for_whole_round(node):
+    """Wait until the manager has asked the two others and acted on their answers, or is free to lead."""
+    watch = node.manager().dismissal
+    with mock.patch.object(watch, "exchange", wraps=watch.exchange) as exchange:
+        await until(lambda: exchange.call_count > 2 or watch.checked.is_set(), PATIENCE)
+
+
+async def test_former_managers_do_not_renew_each_other_after_a_forced_new_cluster(site, former):
+    watches = [node.manager().dismissal for node in former]
+    assert all("`swarm init`" in node.error and not node.manager().is_leader for node in former)
     for node in former:
         await node.join(site.request(site.tokens.manager))
     await site.active("m2", "m3")
     await until(lambda: not any(node.is_manager for node in former), PATIENCE)
-    assert "is now the leader" not in caplog.text
+    assert not any(watch.checked.is_set() for watch in watches)
+
+
+async def test_former_managers_stay_refused_while_the_real_manager_is_down(site, former):
+    await site.stop("m1")
+    await asyncio.gather(*map(wait_for_whole_round, former))
+    assert not any(node.manager().dismissal.checked.is_set() for node in former)
+    assert all("`swarm init`" in node.error for node in former)
+
+
+async def test_a_former_manager_that_is_readmitted_during_a_round_does_not_lead(site, former, monkeypatch):
+    node, is_asking = former[0], asyncio.Event()
+    watch, certificates = node.manager().dismissal, node.membership.certificates
+    exchange = watch.exchange
+
+    async def answer_after_the_readmission(address, seconds):
+        position = await exchange(address, seconds)
+        is_asking.set()
+        await until(lambda: certificates.temporary is None, PATIENCE)
+        return position
+
+    monkeypatch.setattr(watch, "exchange", answer_after_the_readmission)
+    monkeypatch.setattr(RoleSwitch, "become_worker", mock.AsyncMock())  # it would end the round
+    await is_asking.wait()
+    await node.join(site.request(site.tokens.manager))
+    assert certificates.stored.identity.role == "worker"
+    assert not await is_set_within(watch.checked, 1)
+
+
+async def test_a_refused_manager_may_lead_once_it_is_accepted(former, monkeypatch):
+    """A manager whose log lags refuses a newer manager only until it has caught up."""
+    monkeypatch.setattr(peers, "_check_still_manager", lambda node, node_id: None)
+    assert await is_set_within(former[0].manager().dismissal.checked, PATIENCE)
 
 
 async def test_without_the_roots_key_a_forced_new_cluster_changes_nothing(site):

@@ -15,7 +15,7 @@ from swarm_agent.background import is_set_within
 from swarm_agent.identity import expiry
 from swarm_agent.identity.state import StateFolder
 from swarm_agent.management.management_client import RemoteError, call, request_readmission
-from swarm_agent.management.server import peers
+from swarm_agent.management.server import manager_calls, peers
 from swarm_agent.manager.control import nodes as node_control
 from swarm_agent.manager.control import roots
 from swarm_agent.model.errors import HOST_REMOVED, BadRequest, ClusterError, Unavailable
@@ -305,7 +305,11 @@ async def test_a_former_manager_that_is_readmitted_during_a_round_does_not_lead(
 
 async def test_a_refused_manager_may_lead_once_it_is_accepted(former, monkeypatch):
     """A manager whose log lags refuses a newer manager only until it has caught up."""
-    monkeypatch.setattr(peers, "_check_still_manager", lambda node, node_id: None)
+
+    def accept_only_the_question(request):  # any other accepted request could make the node a worker
+        return None if request.path_qs == "/v1/raft" else peers.manager_of(request)
+
+    monkeypatch.setattr(manager_calls, "manager_of", accept_only_the_question)
     assert await is_set_within(former[0].manager().dismissal.checked, PATIENCE)
 
 

@@ -13,6 +13,16 @@
   roles:
     - role: swarm
   tasks:
+    - name: Check that --limit is not empty
+      ansible.builtin.assert:
+        that: ansible_limit is not defined or ansible_limit | trim | length > 0
+        fail_msg: >-
+          --limit is empty, so Ansible selects all hosts. Name the hosts to reset, or omit --limit to remove the whole
+          cluster.
+        quiet: true
+      run_once: true
+      any_errors_fatal: true
+
     - name: Check that this is confirmed
       ansible.builtin.assert:
         that: swarm_reset_confirm | bool

@@ -33,3 +33,10 @@ def test_syntax_can_be_checked_before_there_are_hosts(fleet: Fleet) -> None:
     playbooks = sorted(f"playbooks/{path.name}" for path in (ROOT / "playbooks").glob("*.yml"))
     done = fleet.play(*playbooks, "--syntax-check", inventory="/dev/null")
     assert done.code == 0, done.text
+
+
+def test_a_reset_with_an_empty_limit_removes_nothing(fleet):
+    fleet.add("one", member=True)
+    run = fleet.play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes", "--limit", "")
+    assert not fleet.calls("swarm_cluster") and not fleet.calls("swarm_agent")
+    assert run.code and "--limit is empty" in run.text

@@ -17,6 +17,7 @@ from .nodes import Node
 from .objects import Objects
 from .placeholders import describe_placeholders
 from .project import Project, add_default_context
+from .request import CLUSTER, SHELL
 from .shapes import is_url
 from .variables import substitute_variables
 from .yaml_text import decode_text
@@ -74,10 +75,19 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
 
 
 def _warn_about_secrets(build: Node, context: Context, objects: Objects) -> None:
-    files = filter(None, (entry.get("file", "") for _key, entry in objects.project.document["secrets"].items()))
-    relative = {os.path.relpath(file, context.folder) for file in files}
+    relative = {os.path.relpath(file, context.folder) for file in _list_secret_files(objects.project)}
     if sent := ", ".join(sorted(relative.intersection(context.paths))):
         objects.findings.warn(build, f"the build can copy secrets into the image: {sent}; list them in .dockerignore")
+
+
+def _list_secret_files(project: Project) -> list[str]:
+    """Return the files of the project's secrets, and the env files that give a secret's variable a value."""
+    secrets = [entry for _key, entry in project.document["secrets"].items()]
+    files = [entry.get("file") for entry in secrets if entry["file"]]
+    for source, variables in project.request.layers.items():
+        if source not in (SHELL, CLUSTER) and any(variables.get(entry.get("environment")) for entry in secrets):
+            files += [os.path.join(project.request.folder, name) for name in source.split(", ")]
+    return files
 
 
 def _list_base_images(context: Context | None, arguments: list[str]) -> tuple[str, ...]:
@@ -176,6 +186,12 @@ def _translate_secrets(build: Node, objects: Objects, environment: dict[str, str
             )
         if not entry["file"]:
             value = objects.project.request.variables[name]
+            if not value:
+                objects.findings.warn(
+                    item,
+                    f"{name} is empty, so a build gets an empty secret. Setting the variable later causes no "
+                    "rebuild; that needs `no_cache: true` and --build",
+                )
             if name in objects.project.request.stored:  # under its own name, it could steer the docker CLI
                 name = f"SWARM_SECRET_{name}"
             environment[name] = value

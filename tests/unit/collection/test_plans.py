@@ -183,6 +183,13 @@ def test_a_port_used_by_our_agent_is_not_a_finding() -> None:
     assert preflight.host_findings({**GOOD, "listening": {"7946/tcp": "swarm-agent"}}, PORTS) == []
 
 
+def test_one_server_under_two_names_points_to_the_inventory() -> None:
+    twice = all_findings({"host1": GOOD, "typo": GOOD}, now=1001)
+    assert all("ansible_host" in entry["fix"] for entry in twice["typo"])
+    cloned = all_findings({"host1": GOOD, "clone": {**GOOD, "address": "10.0.0.2"}}, now=1001)
+    assert cloned and "ansible_host" not in findings_text(cloned)
+
+
 def test_hosts_that_share_an_identity_are_reported() -> None:
     found = all_findings({"host1": GOOD, "clone": GOOD}, now=1001)
     assert [entry["check"] for entry in found["host1"]] == ["hostname", "machine_id", "address"]

@@ -203,7 +203,9 @@ def fleet_findings(hosts, now):
         for value, names in owners.items():
             for name in names if len(names) > 1 else []:
                 others = ", ".join(other for other in names if other != name)
-                result[name].append(finding(key, f"{word} {value}, as on {others}", f"a unique {word}", fix))
+                is_one_server = all(hosts[one].get(fact) == hosts[name].get(fact) for one in names for fact in fixes)
+                advice = f"if these are one server, correct ansible_host; otherwise {fix}" if is_one_server else fix
+                result[name].append(finding(key, f"{word} {value}, as on {others}", f"a unique {word}", advice))
     floating = {name: facts["floating"] for name, facts in hosts.items() if "floating" in facts}
     ours = {one["installed"] for one in floating.values()}
     for name, one in floating.items():

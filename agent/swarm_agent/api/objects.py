@@ -26,7 +26,7 @@ from swarm_agent.manager.volumes.unmanaged import on_declaration
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.network import overlaps
+from swarm_agent.model.network import mtu, overlaps
 from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Stored, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.service.extensions import DEPENDS_ON, read_duration
@@ -367,7 +367,12 @@ remove_secret, remove_config = _remove(Secret), _remove(Config)
 def network_warnings(view: Reader, network: Network) -> list[str]:
     """The warnings for the client that creates the network."""
     found = overlaps.find([network], overlaps.hosts_of(view.all(Node)))
-    return [one.problem for one in found] + labels.warnings(Place.NETWORK, network.spec.labels)
+    return [
+        *(one.problem for one in found),
+        *overlaps.describe_shared_subnets(network, view.all(Network)),
+        *mtu.describe_ignored_mtu(network),
+        *labels.warnings(Place.NETWORK, network.spec.labels),
+    ]
 
 
 async def create_network(context: Context) -> Response:

@@ -14,10 +14,10 @@ from dataclasses import replace
 from typing import Any
 
 from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded
+from swarm_agent.model.network.mtu import MTU_OPTION
 
 from .plan.names import NETWORK_LABEL
 from .plan.state import EngineNetwork
-from .plan.tables import MTU_OPTION
 
 log = logging.getLogger("swarm.network")
 

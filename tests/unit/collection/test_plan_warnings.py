@@ -89,3 +89,38 @@ async def test_a_plan_that_stops_a_login_service_names_its_sites(write, stack, c
     await stack()
     write(running.replace("login:1,", "login:1, scale: 0,"))
     assert re.search(r"shop_app: .*rejects all requests.*shop_login .*0 replicas", (await command("--dry-run"))[1])
+
+
+def with_network(settings):
+    return "services: {app: {image: app:1}}\nnetworks: {default: " + settings + "}\n"
+
+
+@pytest.mark.parametrize(
+    ("option", "value", "is_ignored"),
+    [
+        *(("com.docker.network.driver.mtu", value, True) for value in ("137O", "", "575", "-1400")),
+        ("mtu", "1370", True),
+        ("com.docker.network.mtu", "1370", True),
+        ("com.docker.network.driver.mtu", "576", False),
+    ],
+)
+async def test_a_plan_names_an_mtu_that_has_no_effect(write, command, option, value, is_ignored):
+    write(with_network(f"{{driver_opts: {{{option}: '{value}'}}}}"))
+    code, output = await command("--dry-run")
+    assert (code, f"{option}={value} is ignored" in output) == (0, is_ignored), output
+
+
+@pytest.mark.parametrize(("subnet", "count"), [("10.58.1.0/24", 1), ("10.58.0.0/16", 1), ("10.58.2.0/24", 0)])
+async def test_a_plan_names_the_network_that_a_subnet_overlaps(upgraded, write, command, subnet, count):
+    other = {"Name": "back", "Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.58.1.0/24"}]}}
+    assert (await upgraded.call("POST", "/networks/create", other))[1]["Warning"] == ""
+    write(with_network(f"{{ipam: {{config: [{{subnet: {subnet}}}]}}}}"))
+    code, output = await command("--dry-run")
+    assert (code, output.count("10.58.1.0/24 of network back")) == (0, count), output
+
+
+@pytest.mark.parametrize("address", ["10.58.1.0", "fd00::1"])
+async def test_a_subnet_without_a_prefix_length_is_refused(write, command, address):
+    write(with_network(f"{{ipam: {{config: [{{subnet: '{address}'}}]}}}}"))
+    code, output = await command("--dry-run")
+    assert code == 1 and f"invalid subnet {address}" in output, output

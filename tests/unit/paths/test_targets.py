@@ -7,11 +7,12 @@ import msgspec
 import pytest
 
 from swarm_agent.model.host.checks import meaning_of, worded
+from swarm_agent.model.network.mtu import MTU_OPTION
 from swarm_agent.model.network.rows import AddressRow, EndpointRow
 from swarm_agent.model.specs import Driver
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.probes import beside_mesh
-from swarm_agent.network.plan.tables import MTU_OPTION, HostFacts, NetworkTables, own_peer_rows
+from swarm_agent.network.plan.tables import HostFacts, NetworkTables, own_peer_rows
 from swarm_agent.paths.findings import BrokenPath, fault_of, unreached
 from swarm_agent.paths.rows import PathCause, PathKind, PathRow, decode_row
 from swarm_agent.paths.targets import MODEST, targets

@@ -1,8 +1,9 @@
-"""Compares cluster networks with what hosts use, and words the result for users (pure)."""
+"""Compares cluster networks with what hosts use and with each other, and words the result for users (pure)."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from ipaddress import ip_network
 
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import InvalidArgument
@@ -58,6 +59,19 @@ def check_new(network: Network, hosts: Hosts) -> None:
     for overlap in find([network], hosts):
         if overlap.vital:
             raise InvalidArgument(f"{overlap.problem}; choose another subnet, or omit the subnet to get a free one")
+
+
+def describe_shared_subnets(network: Network, networks: Iterable[Network]) -> list[str]:
+    """Return a warning for each subnet of another cluster network that this network overlaps."""
+    return [
+        f"subnet {subnet} of network {network.spec.name} overlaps {taken} of network {other.spec.name}, "
+        "so no host can have both networks; choose another subnet, or omit the subnet to get a free one"
+        for other in networks
+        if other.id != network.id
+        for subnet in subnets_of(network)
+        for taken in subnets_of(other)
+        if ip_network(subnet, strict=False).overlaps(ip_network(taken, strict=False))
+    ]
 
 
 def check_joining(networks: Iterable[Network], hostname: str, uses: Sequence[HostUse]) -> list[Overlap]:

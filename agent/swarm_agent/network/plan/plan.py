@@ -13,6 +13,7 @@ from dataclasses import replace
 from swarm_agent.model.network.addresses import is_ipv4, mac_of, reserved_range
 from swarm_agent.model.network.dualstack import dual_stack
 from swarm_agent.model.network.encryption import is_encrypted
+from swarm_agent.model.network.mtu import mtu_of
 from swarm_agent.model.network.rows import PeerRow
 from swarm_agent.model.objects import Network
 from swarm_agent.model.report.encryption_stages import EncryptionStage
@@ -28,7 +29,7 @@ from .probes import admit_probes
 from .routing import mark_rules
 from .rules import add_rules
 from .state import Bridge, EngineNetwork, KernelState, Vxlan
-from .tables import HostFacts, NetworkTables, duals_of, mtu_of, vni_of
+from .tables import HostFacts, NetworkTables, duals_of, vni_of
 
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
 

@@ -15,7 +15,6 @@ from swarm_agent.model.report.encryption_stages import EncryptionStage
 from .names import RULE_PRIORITY, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
-MTU_OPTION = "com.docker.network.driver.mtu"
 
 
 class NetworkUnavailable(Exception):
@@ -115,10 +114,3 @@ def vni_of(network: Network) -> int:
     """The VXLAN id that the manager assigned to the network, or 0 if it has none yet."""
     first = network.driver_state.options.get(VNI_OPTION, "").partition(",")[0]
     return int(first) if first.isdecimal() and 0 < int(first) < 1 << 24 else 0
-
-
-def mtu_of(network: Network) -> int | None:
-    """The MTU that the user asked for, or None."""
-    driver = network.spec.driver_configuration
-    text = driver.options.get(MTU_OPTION, "") if driver else ""
-    return int(text) if text.isdecimal() and int(text) >= 576 else None

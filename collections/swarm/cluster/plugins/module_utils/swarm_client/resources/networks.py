@@ -24,7 +24,7 @@ def same_subnets(found):
     for entry in found or []:
         try:
             subnet = ipaddress.ip_network(entry.get("Subnet", ""), strict=False)
-            first = str(next(subnet.hosts(), ""))
+            first = str(next(iter(subnet.hosts()), ""))  # for a single address, hosts() is a list
         except ValueError:
             subnet, first = entry.get("Subnet"), ""
         gateway = (entry.get("Gateway") or "").partition("/")[0]

@@ -82,7 +82,7 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
     differing = networks.network_plan(params, present).after
     text = (
         f"{place}: network {name} exists and differs in {', '.join(sorted(differing))}. A network cannot be changed; "
-        f"give it another name, or remove it and its services first."
+        "give it another name, or remove it and its services first, for example with `swarm down`."
     )
     if any(value for option, value in differing.items() if option != "labels") or (differing and stack_file):
         plan.refusals.append(text)

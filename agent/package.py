@@ -39,6 +39,8 @@ NOT_ON_HOSTS = (
     "client/swarm_client/project/",
 )
 LAYOUT = b"site-packages 1"  # part of the hash; change it when the archive layout changes
+SOCKET_MARKER = "swarm_agent/activation.py"
+"""An empty file. Installed systemd units delete the agent's socket before they start a version without it."""
 SHIPPED = "archives.json"  # {"3.13/x86_64": {"archive": NAME, "sha256": HEX}, …}
 
 
@@ -163,6 +165,7 @@ def _build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
         pip("wheel", "--quiet", "--no-deps", "--wheel-dir", scratch, str(copy))
         [wheel] = Path(scratch).glob("*.whl")
         unpack(wheel, tree)
+        (tree / SOCKET_MARKER).touch()
         compile_tree(tree, python)
         partial = Path(scratch) / "archive"
         with tarfile.open(partial, "w:gz", compresslevel=1) as tar:

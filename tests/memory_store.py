@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from swarm_agent import background
 from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError, UnknownError
 from swarm_agent.store.store import Store
+from swarm_agent.system import background
 
 
 class MemoryProposer:

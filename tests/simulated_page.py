@@ -21,7 +21,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from swarm_agent.gateway.run import serve_one_person
 from swarm_agent.manager.orchestrator.tasks import Cause, replicas_of
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.model import times
@@ -38,6 +37,7 @@ from swarm_agent.model.specs import (
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
+from swarm_agent.webui.run import serve_one_person
 from tests.unit.api.kit import SmallNode, http_engine, make_node, open_door
 
 IMAGES = ("nginx:1.27", "redis:7", "postgres:16", "shop/api:2.4.1", "shop/worker:2.4.1")

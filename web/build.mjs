@@ -2,7 +2,7 @@
 import { build } from "esbuild";
 import { appendFile, copyFile, readFile } from "node:fs/promises";
 
-const target = "../agent/swarm_agent/gateway/static";
+const target = "../agent/swarm_agent/webui/static";
 
 const { metafile } = await build({
   entryPoints: { app: "src/main.tsx", terminal: "src/terminal.ts" },

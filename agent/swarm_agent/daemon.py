@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from swarm_agent import activation, audit
+from swarm_agent import audit
 from swarm_agent.api.calls import handle
 from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
@@ -26,11 +26,12 @@ from swarm_agent.api.metrics_port import serve_metrics
 from swarm_agent.identity import settings as node_settings
 from swarm_agent.identity.settings import DEFAULT_FILE, Settings, SettingsError
 from swarm_agent.identity.state import StateError
-from swarm_agent.journal import JournalHandler
 from swarm_agent.node import authorized_keys
 from swarm_agent.node.clock_watch import restart_when_set_back
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system import activation
+from swarm_agent.system.journal import JournalHandler
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.worker.engine_calls import Engine
 
 if TYPE_CHECKING:

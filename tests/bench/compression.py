@@ -38,7 +38,7 @@ http {{
 
 def read_samples() -> dict[str, bytes]:
     """Return the answers by their file names. The last shows the cost for a type that is not compressed."""
-    script = max((ROOT / "agent/swarm_agent/gateway/static").glob("*.js"), key=lambda path: path.stat().st_size)
+    script = max((ROOT / "agent/swarm_agent/webui/static").glob("*.js"), key=lambda path: path.stat().st_size)
     small = (ROOT / "web/package-lock.json").read_bytes()[:1000]
     text = (ROOT / "README.md").read_bytes()
     return {"small.json": small, "page.txt": text, "script.js": script.read_bytes(), "skipped.png": small}

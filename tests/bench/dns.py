@@ -88,7 +88,7 @@ def measure(address: str, port: int, name: str, seconds: float, as_json: bool) -
 
 async def serve(port: int) -> None:
     """Run our server until interrupted. web.net has one address, and tasks.web.net has ten."""
-    from swarm_agent.dns.service import DnsService
+    from swarm_agent.dataplane.dns.service import DnsService
     from swarm_agent.model.network.rows import AddressRow, EndpointRow
     from swarm_agent.model.objects import Network
     from swarm_agent.model.specs import NetworkSpec

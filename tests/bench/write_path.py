@@ -20,7 +20,7 @@ from unittest.mock import AsyncMock, patch
 
 from swarm_agent import daemon
 from swarm_agent.identity.settings import Settings
-from swarm_agent.journal import JournalHandler
+from swarm_agent.system.journal import JournalHandler
 from tests.support.waiting import until
 from tests.unit.ports import free_port
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.compat.clients import environment, install
 
 ROOT = Path(__file__).resolve().parents[2]
-BUILT = Path("agent/swarm_agent/gateway/static")
+BUILT = Path("agent/swarm_agent/webui/static")
 
 
 def test_the_committed_page_matches_a_fresh_build(tmp_path: Path) -> None:

@@ -11,7 +11,6 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
-from swarm_agent.gateway.run import serve_one_person
 from swarm_agent.model import levels
 from swarm_agent.model.objects import ContainerStatus, Fault, FeatureLevel, Node, ObservedEnd, Task
 from swarm_agent.model.requests import InitRequest
@@ -20,6 +19,7 @@ from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.logs import KeptRequest, LogPurge
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.webui.run import serve_one_person
 from tests.simulated_page import TalkingNode
 from tests.support import browserkit
 from tests.unit.api.kit import NODE_ID, http_engine, make_node, open_door

@@ -9,12 +9,12 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
-from swarm_agent.gateway.run import serve_one_person
 from swarm_agent.model.host import reboots
 from swarm_agent.model.objects import Fault, JobStatus, Node, Version
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import ReplicatedJob, ServiceMode
 from swarm_agent.model.states import TaskState
+from swarm_agent.webui.run import serve_one_person
 from tests.simulated_page import TalkingNode
 from tests.support import browserkit
 from tests.unit.api.kit import http_engine, make_node, open_door

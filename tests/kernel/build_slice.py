@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.background import end
 from swarm_agent.images.build_limit import MIB, SLICE, BuildLimit
+from swarm_agent.system.background import end
 
 
 @pytest.fixture

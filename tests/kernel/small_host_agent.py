@@ -16,10 +16,10 @@ from pathlib import Path
 
 from swarm_agent.backups.host import HostBackups
 from swarm_agent.backups.restic_memory import AGENT_BYTES
-from swarm_agent.engine import EngineHttp
 from swarm_agent.model.backup.backup_messages import Access, BackupOrders, JobOrder, Mirroring, OffsiteOrder, Part
 from swarm_agent.model.backup.backups import CLUSTER, BackupPlan, Job, JobAction
 from swarm_agent.model.times import SECOND
+from swarm_agent.system.engine import EngineHttp
 from swarm_agent.worker.memory_kills import read_numbers
 
 CGROUP = Path("/sys/fs/cgroup/system.slice/small-host.service")

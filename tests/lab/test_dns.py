@@ -7,7 +7,7 @@ import json
 import pytest
 from dnslib import DNSRecord
 
-from swarm_agent.resolvers import nameservers
+from swarm_agent.system.resolvers import nameservers
 from tests.support.clusterkit import BRIEFLY, cluster, running, task_containers
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.reserve import PIECE
+from swarm_agent.system.reserve import PIECE
 from tests.support import deploying
 from tests.support.clusterkit import nodes
 from tests.support.labkit import run

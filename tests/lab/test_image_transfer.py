@@ -19,7 +19,6 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.images.archive import EngineArchive
@@ -36,6 +35,7 @@ from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key, public_key, sign_ticket
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 from swarm_agent.transfers import connection
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 

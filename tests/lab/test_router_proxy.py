@@ -13,9 +13,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from msgspec.structs import replace
 
+from swarm_agent.dataplane.probes.rows import RouterHealth
 from swarm_agent.model.objects import Node
 from swarm_agent.model.routing.routes import HEALTH_PATH
-from swarm_agent.paths.rows import RouterHealth
 from swarm_agent.router import config, router, stepping_aside
 from swarm_agent.router.certificates import Certificates
 from swarm_agent.router.runtime import NotRunning, Runtime

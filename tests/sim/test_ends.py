@@ -16,7 +16,7 @@ from swarm_agent.model.levels import V0_8
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.specs import GlobalJob, Placement, ReplicatedJob, RestartPolicy, ServiceMode
-from swarm_agent.overview.services import summarize
+from swarm_agent.status.services import summarize
 
 from .orchestration_world import update_config, world
 from .virtual_time import clock, run

@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
-from swarm_agent.paths import findings
-from swarm_agent.paths.rows import PathCause, PathKind, PathRow
-from swarm_agent.paths.watch import BUDGET, PathKey, PathWatch, ProbeResults
+from swarm_agent.dataplane.probes import findings
+from swarm_agent.dataplane.probes.rows import PathCause, PathKind, PathRow
+from swarm_agent.dataplane.probes.watch import BUDGET, PathKey, PathWatch, ProbeResults
 
 NAMED_WITHIN = 15.0  # seconds; the hosts' checks add up to 10
 SEEDS = range(20)

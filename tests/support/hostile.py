@@ -31,7 +31,6 @@ from swarm_agent.gossip.seal import HELLO_SIZE, Keyring, PacketSealer, StreamSea
 from swarm_agent.images import exchange
 from swarm_agent.images.cache import SourceError
 from swarm_agent.images.sharing import ROUTE as IMAGE
-from swarm_agent.management.management_client import request_admission
 from swarm_agent.model.image.images import ImageRequest
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.network.rows import ENDPOINTS, PEERS, AddressRow, EndpointRow, PeerRow, PortRow, encode_row
@@ -53,6 +52,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.transfers import Ticket
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.management_client import request_admission
 
 GOSSIP = 7946
 PACKETS_A_SECOND = 1500  # the victims share two processors with this program

@@ -19,13 +19,13 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent import resolvers
 from swarm_agent.identity.addresses import is_here
 from swarm_agent.network import reconciler as driver
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import HeldPort, NetworkTables, NetworkUnavailable
 from swarm_agent.network.reconciler import NetworkReconciler
+from swarm_agent.system import resolvers
 
 
 class BridgeMaker:

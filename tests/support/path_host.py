@@ -10,12 +10,12 @@ from pathlib import Path
 import msgspec
 from network_host import BridgeMaker
 
-from swarm_agent import resolvers
+from swarm_agent.dataplane.probes import watch
+from swarm_agent.dataplane.probes.monitor import PathMonitor
 from swarm_agent.gossip import GossipNode
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.network.reconciler import NetworkReconciler
-from swarm_agent.paths import watch
-from swarm_agent.paths.monitor import PathMonitor
+from swarm_agent.system import resolvers
 
 GOSSIP_PORT = 7946
 

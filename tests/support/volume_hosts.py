@@ -10,13 +10,13 @@ from collections import Counter
 from hashlib import sha256
 from pathlib import Path
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.model.volume.volume_messages import DataOrigin, MarkerState, Own, Transfer, VolumeOrders
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.system.engine import EngineHttp
 from swarm_agent.volumes.local_volumes import LocalVolumes
 from swarm_agent.volumes.moves import GREETING
 from swarm_agent.volumes.stamps import ATTRIBUTE

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from swarm_agent.journal import JournalHandler
+from swarm_agent.system.journal import JournalHandler
 
 
 class Journal(io.StringIO):
@@ -65,7 +65,7 @@ async def test_a_thread_writes_at_once(log: logging.Logger, journal: Journal) ->
 def test_process_exit_loses_no_line() -> None:
     script = """
 import asyncio, logging, sys
-from swarm_agent.journal import JournalHandler
+from swarm_agent.system.journal import JournalHandler
 logging.basicConfig(level="INFO", format="%(message)s", handlers=[JournalHandler(sys.stderr)])
 async def last():
     logging.info("last")

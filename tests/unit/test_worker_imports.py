@@ -19,7 +19,7 @@ FOR_MANAGERS = {
     "swarm_agent.manager.orchestrator",
     "swarm_agent.manager.scheduler",
     "swarm_agent.node.manager_role",
-    "swarm_agent.management.server",
+    "swarm_agent.rpc.server",
     "swarm_agent.raft.core",
 }
 """Loaded when the node becomes a manager, or when somebody asks this host about the cluster's state."""

@@ -235,7 +235,7 @@ export const isJob = (service: Service): boolean => service.mode.endsWith("job")
 
 export const ACTIVITIES = ["running", "not running", "unfinished", "stopped", "scheduled", "done", "idle", "on no host"] as const;
 
-/** What a service does now. The agent's overview/activity.py has the same rule. */
+/** What a service does now. The agent's status/activity.py has the same rule. */
 export function activityOf(service: Service): (typeof ACTIVITIES)[number] {
   const { mode, wanted, running, completed, schedule } = service;
   if (isJob(service)) {

@@ -10,12 +10,12 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineHttp
-from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.model.objects import Node
 from swarm_agent.model.stack.access import AccessKey, ManagerLogin
 from swarm_agent.node import authorized_keys, ssh_login
 from swarm_agent.node.cluster_node import ClusterNode
+from swarm_agent.rpc.engine_streams import ask_engines
+from swarm_agent.system.engine import EngineHttp
 
 from .context import LocalContext
 from .message import Response, json_response

@@ -14,7 +14,7 @@ from typing import Any
 from swarm_agent.access.calls import administrators_only
 from swarm_agent.access.ownership import Owners
 from swarm_agent.access.reads import KeyReader
-from swarm_agent.engine import EngineRefusal, decoded
+from swarm_agent.backups.scratch.reads import Send
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.proofs import reads
 from swarm_agent.manager.volumes.records import find_volume
@@ -34,8 +34,8 @@ from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.volume.volume_api import Unpacked
 from swarm_agent.model.volume.volumes import Volume
-from swarm_agent.proofs.reads import Send
 from swarm_agent.store.view import Reader
+from swarm_agent.system.engine import EngineRefusal, decoded
 from swarm_client.rules.backup_frames import FrameKind, clean_path
 
 from .backup_relay import V1, ReadRelay, open_agent

@@ -11,15 +11,15 @@ from functools import partial
 import aiohttp
 import msgspec
 
-from swarm_agent.background import race
-from swarm_agent.engine import EngineGone, EngineHttp, refusal
+from swarm_agent.backups.scratch.reads import Send
 from swarm_agent.manager.proofs.reads import ReadPlan
 from swarm_agent.model.backup.reads import ReadOrder
 from swarm_agent.model.errors import Conflict, Unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.proofs.reads import Send
+from swarm_agent.system.background import race
+from swarm_agent.system.engine import EngineGone, EngineHttp, refusal
 from swarm_client.rules.backup_frames import FrameKind
 from swarm_client.rules.words import format_size
 

@@ -10,7 +10,6 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineHttp, EngineRefusal, decoded
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes.orders import orders_for
@@ -23,6 +22,7 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.volume.volume_messages import SetAside
 from swarm_agent.store.view import Reader
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, decoded
 from swarm_agent.volumes.store import FOLDER_ID
 
 from . import own_disks

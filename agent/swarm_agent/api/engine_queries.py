@@ -13,9 +13,9 @@ from typing import Any
 
 import aiohttp
 
-from swarm_agent.engine import ANSWER_SECONDS, Connect, EngineHttp
 from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.node.cluster_node import ClusterNode
+from swarm_agent.system.engine import ANSWER_SECONDS, Connect, EngineHttp
 
 from .message import Response
 from .stand_ins import StandIns

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 
-from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.control import labels
 from swarm_agent.model.base import Object, decode
 from swarm_agent.model.errors import BadRequest, Conflict
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volume_labels import NAME
+from swarm_agent.rpc.engine_streams import ask_engines
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_client.rules.label_rules import Place
 

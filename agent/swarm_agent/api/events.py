@@ -16,11 +16,11 @@ from collections.abc import AsyncGenerator
 import msgspec
 from aiohttp import ClientError, StreamReader
 
-from swarm_agent.background import end
-from swarm_agent.engine import lines
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
 from swarm_agent.store.view import Change
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import lines
 
 from .context import LocalContext
 from .filters import Filters, has_labels, is_in, parse_filters

@@ -12,7 +12,6 @@ import platform
 import secrets
 import zlib
 
-from swarm_agent.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal
 from swarm_agent.images.platforms import architecture
 from swarm_agent.images.references import find, image_reference, repository
 from swarm_agent.model.base import Object
@@ -21,6 +20,7 @@ from swarm_agent.model.service.container_labels import COPY
 from swarm_agent.model.volume.merged_folders import files_of
 from swarm_agent.model.volume.project_folders import CONTENT, PATH
 from swarm_agent.store.view import Reader
+from swarm_agent.system.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal
 from swarm_agent.worker.content import COPY_OF
 from swarm_agent.worker.content_listings import LISTINGS
 from swarm_agent.worker.merged_volume import LARGEST_LISTING

@@ -18,13 +18,13 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineError
 from swarm_agent.model.errors import BadRequest, NotFound, Unavailable
 from swarm_agent.model.objects import Task
 from swarm_agent.model.volume.kept_folders import SCRATCH
 from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.model.volume.volume_labels import NAME
+from swarm_agent.system.engine import EngineError
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.worker.content import ContentCopies

@@ -8,11 +8,11 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 
 import msgspec
 
-from swarm_agent.background import end
 from swarm_agent.backups.errors import BackupError
+from swarm_agent.backups.scratch.headroom import Postponed
+from swarm_agent.backups.scratch.reads import Send
 from swarm_agent.model.errors import ClusterError, reason_of
-from swarm_agent.proofs.headroom import Postponed
-from swarm_agent.proofs.reads import Send
+from swarm_agent.system.background import end
 from swarm_client.rules.backup_frames import FrameKind
 
 from .message import Stream

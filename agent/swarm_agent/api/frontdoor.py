@@ -16,10 +16,10 @@ from urllib.parse import unquote, urlsplit
 from msgspec.structs import replace
 
 from swarm_agent import audit
-from swarm_agent.engine import EngineGone, connect
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.host.checks import is_of_silent_engine
 from swarm_agent.node.cluster_node import ClusterNode
+from swarm_agent.system.engine import EngineGone, connect
 
 from . import calls, http1
 from .context import LocalContext, LocalHandler, Upload

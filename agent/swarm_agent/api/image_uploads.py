@@ -20,7 +20,6 @@ from typing import NamedTuple
 import msgspec
 
 from swarm_agent.access.images import used_by
-from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.images import uploads
 from swarm_agent.images.archive import EngineArchive, pack, unpack
 from swarm_agent.images.contents import MAX_DOCUMENT, Contents
@@ -34,6 +33,7 @@ from swarm_agent.model.base import Object
 from swarm_agent.model.errors import BadRequest, Conflict, Unavailable
 from swarm_agent.model.image.images import BUILDS, BuildNote
 from swarm_agent.model.objects import Node
+from swarm_agent.system.engine import EngineError, EngineHttp
 from swarm_agent.transfers.threads import in_thread
 
 from .context import LocalContext, Upload

@@ -17,7 +17,6 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.images.origins import (
     ImageOrigin,
     Use,
@@ -30,7 +29,6 @@ from swarm_agent.images.origins import (
 )
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.images.upkeep import ImageUpkeep
-from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.images import locations
 from swarm_agent.model.base import Object, always
@@ -39,6 +37,8 @@ from swarm_agent.model.image.image_copies import ImageRecord
 from swarm_agent.model.image.images import BuildNote
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.specs import Platform, ServiceSpec
+from swarm_agent.rpc.engine_streams import ask_engines
+from swarm_agent.system.engine import EngineHttp
 
 from .context import Context, LocalContext
 from .message import Response, error_response, json_response

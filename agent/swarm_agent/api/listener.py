@@ -14,8 +14,8 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from swarm_agent import activation
 from swarm_agent.model.stack.access import USER
+from swarm_agent.system import activation
 
 log = logging.getLogger(__name__)
 

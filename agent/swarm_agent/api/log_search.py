@@ -13,8 +13,6 @@ from operator import itemgetter
 
 import msgspec
 
-from swarm_agent.background import end
-from swarm_agent.engine import EngineGone, EngineHttp
 from swarm_agent.model import levels
 from swarm_agent.model.errors import NOT_IN_SWARM, BadRequest, ClusterError, Unavailable
 from swarm_agent.model.objects import Node, Service, Task
@@ -31,6 +29,8 @@ from swarm_agent.model.stack.logs import (
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.view import Reader
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import EngineGone, EngineHttp
 
 from .context import LocalContext
 from .message import Request, Stream

@@ -19,8 +19,6 @@ from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass, field
 from urllib.parse import quote_plus
 
-from swarm_agent.background import end
-from swarm_agent.engine import EngineGone, EngineRefusal
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Node, Service, Task
@@ -28,6 +26,8 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import EngineGone, EngineRefusal
 
 from .context import LocalContext
 from .engine_queries import engine_of

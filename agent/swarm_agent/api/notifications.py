@@ -8,9 +8,9 @@ from swarm_agent.manager.control.notifications import configured
 from swarm_agent.manager.control.route_labels import refusing
 from swarm_agent.model.errors import FailedPrecondition
 from swarm_agent.model.notification.notifications import AlertReceiver
-from swarm_agent.notifications import sending
-from swarm_agent.notifications.messages import Notification
-from swarm_agent.overview.services import host_name
+from swarm_agent.status.notifications import sending
+from swarm_agent.status.notifications.messages import Notification
+from swarm_agent.status.services import host_name
 
 from .context import Context
 from .message import Response, json_response

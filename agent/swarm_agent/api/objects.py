@@ -32,7 +32,7 @@ from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.service.extensions import DEPENDS_ON, read_duration
 from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.notifications import sending
+from swarm_agent.status.notifications import sending
 from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Reader, View
 from swarm_client.rules.label_rules import Place

@@ -9,7 +9,6 @@ import time
 
 from msgspec.structs import replace
 
-from swarm_agent.background import end
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.key_rights import probe_rights
 from swarm_agent.backups.offsite import probe
@@ -36,6 +35,7 @@ from swarm_agent.model.objects import Cluster, Secret
 from swarm_agent.model.specs import SecretSpec
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_agent.system.background import end
 
 from .context import Context
 from .message import Response, json_response

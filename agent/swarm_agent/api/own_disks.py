@@ -8,13 +8,13 @@ import socket
 from functools import partial
 
 from swarm_agent.identity.state import StateFolder
-from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.host.disk_api import HostDisks
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.objects import Node
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.reserve import RESERVE
+from swarm_agent.rpc.engine_streams import ask_engines
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes.local_volumes import LocalVolumes
 
 from .context import LocalContext

@@ -15,11 +15,11 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.dataplane.attachments import Attachments, ReservedEndpoint
-from swarm_agent.management.management_client import RemoteError
 from swarm_agent.manager.control import labels
 from swarm_agent.model.base import read_json
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
 from swarm_agent.model.network.addresses import is_ipv4
+from swarm_agent.rpc.management_client import RemoteError
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 from swarm_agent.worker.socket_mounts import redirected, wants_agent
 from swarm_client.rules.label_rules import Place

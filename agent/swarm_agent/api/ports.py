@@ -14,7 +14,7 @@ import socket
 from typing import Any
 
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
-from swarm_agent.netlink import socket_inside
+from swarm_agent.system.netlink import socket_inside
 from swarm_agent.worker import sockets
 
 from .context import LocalContext

@@ -15,8 +15,8 @@ import asyncio
 import contextlib
 import socket
 
-from swarm_agent.background import end
-from swarm_agent.engine import gone, hung_up
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import gone, hung_up
 
 from .http1 import CHUNKED, ProtocolError, RequestHead, body_length
 

@@ -23,12 +23,12 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, ClusterError, NotFound
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.cluster_node import ClusterNode
+from swarm_agent.rpc.engine_streams import ask_engines
 from swarm_agent.store.view import Reader
 
 from .context import LocalContext, LocalHandler

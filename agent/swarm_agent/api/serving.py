@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from swarm_agent.background import end, race, spawn
+from swarm_agent.system.background import end, race, spawn
 
 from . import http1
 from .engine_queries import EngineClient

@@ -7,13 +7,13 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineGone
 from swarm_agent.manager.control.cluster import get_cluster
 from swarm_agent.manager.control.roots import public_ca
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.node.cluster_node import ClusterNode
+from swarm_agent.system.engine import EngineGone
 
 from .context import LocalContext
 from .message import Response, error_response, json_response

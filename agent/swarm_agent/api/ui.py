@@ -18,8 +18,6 @@ from typing import Any
 from msgspec import Raw
 from msgspec.structs import asdict
 
-from swarm_agent.background import end, is_set_within
-from swarm_agent.engine import EngineHttp
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.predicates import node_is_lost
@@ -30,14 +28,16 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.routing.traffic import TrafficHistory
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
-from swarm_agent.overview.hosts import host_of
-from swarm_agent.overview.schema import HostPage, MemberRow, ServicePage, TrafficCharts
-from swarm_agent.overview.service_page import service_page
-from swarm_agent.overview.services import host_name
-from swarm_agent.overview.tracker import OverviewTracker
-from swarm_agent.overview.traffic import charts
+from swarm_agent.status.hosts import host_of
+from swarm_agent.status.schema import HostPage, MemberRow, ServicePage, TrafficCharts
+from swarm_agent.status.service_page import service_page
+from swarm_agent.status.services import host_name
+from swarm_agent.status.tracker import OverviewTracker
+from swarm_agent.status.traffic import charts
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change, View
+from swarm_agent.system.background import end, is_set_within
+from swarm_agent.system.engine import EngineHttp
 
 from .context import LocalContext
 from .message import Request, Response, Stream, json_response

@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.model import times
 from swarm_agent.model.volume.volume_api import duration_text
+from swarm_agent.system.engine import EngineHttp
 from swarm_agent.volumes import programs, rsync
 from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.volumes.programs import Outcome

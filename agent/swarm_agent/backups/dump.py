@@ -22,7 +22,7 @@ from typing import Any, BinaryIO
 
 import aiohttp
 
-from swarm_agent.engine import EngineHttp, decoded, refusal
+from swarm_agent.system.engine import EngineHttp, decoded, refusal
 from swarm_client.rules.words import format_size
 
 from . import processes, room

@@ -8,12 +8,12 @@ import logging
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from swarm_agent.background import end, is_set_within
-from swarm_agent.engine import EngineHttp
 from swarm_agent.model.backup.backup_messages import BackupOrders, BackupReport, JobOrder, JobProgress, PartResult
 from swarm_agent.model.backup.backups import STATE, JobAction
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.system.background import end, is_set_within
+from swarm_agent.system.engine import EngineHttp
 from swarm_agent.volumes import programs
 
 from . import dump, pause

@@ -20,12 +20,12 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_messages import JobOrder, OffsiteOrder, Part, PartResult
 from swarm_agent.model.backup.backups import MAX_LISTED, STATE, JobAction, Snapshot, newest_first
 from swarm_agent.model.errors import ClusterError, reason_of
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.engine import EngineHttp
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes import programs
 
 from . import copies, dump, offsite, pause, repository, retention, room

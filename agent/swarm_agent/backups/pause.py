@@ -17,9 +17,9 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.model.backup.backup_api import START_WITHIN
 from swarm_agent.model.backup.backup_labels import COMMAND, MAX_PAUSE
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from . import thaw

@@ -11,7 +11,7 @@ import shutil
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
-from swarm_agent.background import end
+from swarm_agent.system.background import end
 from swarm_client.rules.words import format_size
 
 from .errors import BackupError

@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from swarm_agent.unix_http import UnixConnection
+from swarm_agent.system.unix_http import UnixConnection
 
 READY, DONE = b"ready\n", b"done\n"
 LATE_PAUSE = 2.0  # seconds in which the engine may still carry out a dead agent's request to pause

@@ -16,8 +16,6 @@ from dataclasses import dataclass
 
 import msgspec
 
-from swarm_agent.background import end, spawn
-from swarm_agent.engine import EngineError, EngineRefusal
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop
 from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError, reason_of
@@ -36,6 +34,8 @@ from swarm_agent.model.network.rows import AddressRow, EndpointRow
 from swarm_agent.model.objects import Network, Task, TaskStatus
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
+from swarm_agent.system.background import end, spawn
+from swarm_agent.system.engine import EngineError, EngineRefusal
 from swarm_agent.worker.engine_calls import Container, Engine
 
 from . import container_names

@@ -16,8 +16,8 @@ import logging
 from collections import deque
 from collections.abc import Callable
 
-from swarm_agent.background import is_set_within
 from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.system.background import is_set_within
 
 log = logging.getLogger(__name__)
 

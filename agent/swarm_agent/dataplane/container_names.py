@@ -18,13 +18,13 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
-from swarm_agent.dns.service import ENGINE_RESOLVER, CustomResolvers
+from swarm_agent.dataplane.dns.service import ENGINE_RESOLVER, CustomResolvers
 from swarm_agent.model.network.addresses import ip_of, is_ipv4
 from swarm_agent.model.network.rows import EndpointRow, PeerRow
 from swarm_agent.model.objects import Task
 from swarm_agent.model.session import Assignments
-from swarm_agent.netlink import socket_inside
-from swarm_agent.resolvers import nameservers
+from swarm_agent.system.netlink import socket_inside
+from swarm_agent.system.resolvers import nameservers
 from swarm_agent.worker.engine_calls import Container
 from swarm_client.rules.address_choice import is_address
 

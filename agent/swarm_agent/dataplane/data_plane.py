@@ -21,8 +21,8 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from swarm_agent.background import end
-from swarm_agent.dns.service import DnsService
+from swarm_agent.dataplane.dns.service import DnsService
+from swarm_agent.dataplane.probes.monitor import PathMonitor
 from swarm_agent.gossip import Alive, GossipNode, Guest, State
 from swarm_agent.identity.addresses import is_here, source_address, split_host_port
 from swarm_agent.identity.settings import Settings
@@ -50,9 +50,9 @@ from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
 from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers, key_file
 from swarm_agent.network.report import MeshReport
 from swarm_agent.network.rescue import keep_reachable
-from swarm_agent.paths.monitor import PathMonitor
 from swarm_agent.pki.files import write_private
 from swarm_agent.pki.row_signatures import is_member, is_signed
+from swarm_agent.system.background import end
 
 from .consumers import Consumers, Subscription, Update
 from .container_names import ContainerNames

@@ -6,10 +6,10 @@ import asyncio
 import logging
 from typing import Any
 
-from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.model.report.host_use import MEMBER, NETWORK, HostUse, bounded, valid
 from swarm_agent.network.kernel import host_use
 from swarm_agent.network.plan.names import NETWORK_LABEL
+from swarm_agent.system.engine import EngineError, EngineHttp
 
 log = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.background import end, spawn
+from swarm_agent.system.background import end, spawn
 
 from .config import GossipConfig
 from .context import GossipContext

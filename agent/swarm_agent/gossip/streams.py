@@ -19,7 +19,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import cast
 
-from swarm_agent.background import end
+from swarm_agent.system.background import end
 
 from .messages import Malformed
 from .seal import FRAME_LIMIT, HELLO_SIZE, Keyring, Refused, StreamSealer

@@ -24,10 +24,10 @@ import logging
 
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineError
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
+from swarm_agent.system.engine import EngineError
 from swarm_agent.worker.engine_calls import Engine
 
 from . import addresses

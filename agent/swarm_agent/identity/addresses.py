@@ -17,8 +17,8 @@ import msgspec
 
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.network.addresses import DEFAULT_MANAGEMENT_PORT
-from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.kernel import links
+from swarm_agent.system.netlink import NetlinkSocket
 from swarm_client.rules.address_choice import is_address
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address

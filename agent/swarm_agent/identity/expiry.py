@@ -4,9 +4,9 @@ A renewal needs a leader, and an election needs valid certificates. But each man
 it signs itself a temporary certificate, which serves until the leader has issued a regular one.
 
 The manager's store may be outdated and its clock may be wrong. So the temporary certificate is never written to disk,
-and other managers accept it only from a node that they list as a manager (management/server/peers.py).
+and other managers accept it only from a node that they list as a manager (rpc/server/peers.py).
 
-Other nodes need a join token (management/server/readmission.py).
+Other nodes need a join token (rpc/server/readmission.py).
 """
 
 from __future__ import annotations

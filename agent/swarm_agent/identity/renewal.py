@@ -11,10 +11,10 @@ import datetime
 import logging
 from collections.abc import Awaitable, Callable
 
-from swarm_agent.background import is_set_within
 from swarm_agent.model.errors import ClusterError, FailedPrecondition, reason_of
 from swarm_agent.pki.authority import validity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.system.background import is_set_within
 
 from .certificates import CertificateStore
 

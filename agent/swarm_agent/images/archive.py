@@ -19,8 +19,8 @@ from typing import IO, Any
 
 import msgspec
 
-from swarm_agent.engine import EngineRefusal, refusal
-from swarm_agent.unix_http import UnixConnection
+from swarm_agent.system.engine import EngineRefusal, refusal
+from swarm_agent.system.unix_http import UnixConnection
 
 from .containerd_store import find_blobs
 from .contents import MAX_DOCUMENT, Contents, Layer, digest_of, file_name, proof

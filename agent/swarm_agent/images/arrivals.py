@@ -11,8 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.pki.files import write_private
+from swarm_agent.system.engine import EngineHttp
 
 from .references import ImageInfo, find, repository
 

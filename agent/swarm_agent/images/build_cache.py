@@ -16,8 +16,8 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.pki.files import write_private
+from swarm_agent.system.engine import EngineHttp
 
 log = logging.getLogger(__name__)
 

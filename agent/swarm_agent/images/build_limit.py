@@ -16,7 +16,7 @@ import re
 import time
 from pathlib import Path
 
-from swarm_agent.background import spawn
+from swarm_agent.system.background import spawn
 from swarm_client.rules.words import to_one_line
 
 SLICE = "swarmbuild.slice"

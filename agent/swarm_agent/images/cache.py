@@ -15,8 +15,8 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineRefusal
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.engine import EngineRefusal
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.transfers.connection import TransferReply
 from swarm_agent.transfers.tickets import SourceError
 

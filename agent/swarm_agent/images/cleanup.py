@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.model.image.images import BUILDS
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 
 from .arrivals import BUILT, RECEIVED, STAGE, Arrival, Arrivals
 from .inventory import names_of

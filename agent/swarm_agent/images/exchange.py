@@ -8,8 +8,8 @@ from typing import Protocol
 
 import msgspec
 
-from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.transfers import Ticket
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.transfers.connection import TransferClient, TransferKind, TransferRequest
 from swarm_agent.transfers.tickets import SourceError
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.model.image.image_copies import LOCAL, REGISTRY, ObservedImage, key_of
+from swarm_agent.system.engine import EngineHttp
 
 from .arrivals import BUILT, PULLED, RECEIVED, Arrival
 from .origins import ImageOrigin, origin_of

@@ -15,7 +15,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarm_agent.engine import EngineRefusal
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.transfers.threads import in_thread
 from swarm_agent.transfers.tickets import SourceError
 from swarm_client.rules.words import format_size

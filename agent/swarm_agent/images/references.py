@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from swarm_agent.engine import EngineHttp, EngineRefusal
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 
 
 class PulledFrom(msgspec.Struct, frozen=True, rename="pascal"):

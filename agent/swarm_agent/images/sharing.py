@@ -20,13 +20,13 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from swarm_agent.background import end, spawn
-from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.image.images import ImageOffer, ImageRequest
 from swarm_agent.model.transfers import Source, Ticket
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.system.background import end, spawn
+from swarm_agent.system.engine import EngineError, EngineHttp
 from swarm_agent.transfers.connection import TransferServer
 from swarm_agent.transfers.threads import in_thread, threadsafe
 from swarm_agent.transfers.tickets import SourceError

@@ -20,12 +20,12 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.background import end, is_set_within, spawn
-from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.model.host.disks import SPACE
 from swarm_agent.model.image.image_copies import ImageOrders, ImageReport, stamp_of
 from swarm_agent.model.image.images import BUILDS, BuildNote
 from swarm_agent.model.objects import DiskShortage
+from swarm_agent.system.background import end, is_set_within, spawn
+from swarm_agent.system.engine import EngineError, EngineHttp
 from swarm_agent.transfers.threads import in_thread
 
 from . import build_cache, containerd_store

@@ -16,10 +16,10 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.stack.logs import KeptRequest, LogNotice, LogOrders, LogQuery, NoticeKind
+from swarm_agent.system.background import end, is_set_within, spawn
 
 from .keeper import LogKeeper
 from .layout import Gap, GapReason

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
+from swarm_agent.system.histogram import Histogram
 
 _EVENTS = frozenset((TaskState.RUNNING, TaskState.FAILED, TaskState.REJECTED))
 

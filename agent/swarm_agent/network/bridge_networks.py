@@ -13,8 +13,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded
 from swarm_agent.model.network.mtu import MTU_OPTION
+from swarm_agent.system.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded
 
 from .plan.names import NETWORK_LABEL
 from .plan.state import EngineNetwork

@@ -20,10 +20,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from swarm_agent.background import end
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.network.encryption import is_encrypted
 from swarm_agent.model.report.encryption_stages import HostEncryption
+from swarm_agent.system.background import end
 
 from .bridge_networks import BridgeNetworks, EngineNetworks
 from .choice import AUTO, choose, lacking_for_ipv6

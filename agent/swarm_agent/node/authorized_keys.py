@@ -14,9 +14,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from swarm_agent.background import is_set_within
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.stack.access import USER, AccessKey
+from swarm_agent.system.background import is_set_within
 
 if TYPE_CHECKING:
     from swarm_agent.store.store import Store

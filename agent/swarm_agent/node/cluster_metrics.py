@@ -13,9 +13,9 @@ from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.overview import faults
-from swarm_agent.overview.services import host_name
-from swarm_agent.overview.stalls import stalls_at
+from swarm_agent.status import faults
+from swarm_agent.status.services import host_name
+from swarm_agent.status.stalls import stalls_at
 from swarm_agent.store.view import Reader
 
 from . import backup_metrics

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.identity.state import StateFolder
 from swarm_agent.images.upkeep import CONTAINERD
 from swarm_agent.logs import layout
@@ -18,7 +17,8 @@ from swarm_agent.logs.host import FOLDER as LOGS
 from swarm_agent.model.host.disk_api import DiskUsage, UsageItem, UsageKind
 from swarm_agent.model.image.images import BUILDS
 from swarm_agent.model.service.runs import stack_in
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.engine import EngineError, EngineHttp
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes import programs
 from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes
 from swarm_agent.volumes.errors import VolumeError

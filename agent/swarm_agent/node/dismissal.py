@@ -23,16 +23,16 @@ from typing import Protocol
 
 import msgspec
 
-from swarm_agent.background import end
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.state import SavedState
-from swarm_agent.management.management_client import call
 from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.quorum import ManagerPosition
 from swarm_agent.raft.driver import RaftNode
+from swarm_agent.rpc.management_client import call
 from swarm_agent.store.store import Store
+from swarm_agent.system.background import end
 
 from . import expired_manager
 

@@ -8,8 +8,8 @@ has refused it.
 from __future__ import annotations
 
 from swarm_agent.identity.certificates import CertificateStore
-from swarm_agent.management.management_client import RemoteError, call
 from swarm_agent.model.errors import ClusterError, Forbidden
+from swarm_agent.rpc.management_client import RemoteError, call
 
 
 def cannot_ask(certificates: CertificateStore) -> bool:

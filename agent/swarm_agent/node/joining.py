@@ -8,18 +8,18 @@ import socket
 from collections.abc import Awaitable
 from functools import partial
 
-from swarm_agent.background import end, is_set_within
 from swarm_agent.dataplane.host_use import host_uses
 from swarm_agent.identity import address_change, addresses
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import state_at
-from swarm_agent.management.management_client import request_admission
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.requests import JoinRequest
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.management_client import request_admission
+from swarm_agent.system.background import end, is_set_within
 
 from . import bootstrap
 from .lifecycle import MAX_REMOTES, READY_TIMEOUT, Lifecycle, LocalState

@@ -30,7 +30,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from swarm_agent.background import end, race, spawn
 from swarm_agent.identity import address_change, clones
 from swarm_agent.identity.keys import load_certificate
 from swarm_agent.identity.settings import Settings
@@ -40,6 +39,7 @@ from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unautho
 from swarm_agent.model.report.quorum import ManagerPosition
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki import locking
+from swarm_agent.system.background import end, race, spawn
 from swarm_agent.worker.engine_calls import Engine
 
 from .introspection import Introspection

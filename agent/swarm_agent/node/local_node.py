@@ -13,9 +13,9 @@ from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder
-from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.model.report.quorum import ManagerPosition
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.management_client import LeaderClient
 from swarm_agent.worker.engine_calls import Engine
 
 if TYPE_CHECKING:

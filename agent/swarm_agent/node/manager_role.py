@@ -16,13 +16,9 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import TypeVar
 
-from swarm_agent.background import end
 from swarm_agent.identity.autolock import Autolock
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.state import SavedState, StateFolder
-from swarm_agent.management.raft_transport import PeerTransport
-from swarm_agent.management.server.server import ManagementServer
-from swarm_agent.management.server.signing import reaches
 from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
@@ -33,13 +29,17 @@ from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.quorum import ManagerPosition
 from swarm_agent.model.specs import RaftConfig
-from swarm_agent.notifications.notifier import Notifier
 from swarm_agent.pki import tls
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.settings import RaftSettings
+from swarm_agent.rpc.raft_transport import PeerTransport
+from swarm_agent.rpc.server.server import ManagementServer
+from swarm_agent.rpc.server.signing import reaches
+from swarm_agent.status.notifications.notifier import Notifier
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
+from swarm_agent.system.background import end
 
 from .dismissal import DismissalWatch
 

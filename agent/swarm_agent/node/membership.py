@@ -13,18 +13,18 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING
 
-from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity import clones
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.expiry import ExpiryWatch
 from swarm_agent.identity.renewal import Renewal
 from swarm_agent.identity.state import SavedState
-from swarm_agent.management.engine_streams import EngineStreams
-from swarm_agent.management.management_client import request_readmission
 from swarm_agent.model.errors import NOT_A_MANAGER, Unavailable
 from swarm_agent.model.session import Assignments, GetImage, NotWelcome, OpenStream, ToNode, Welcome
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.engine_streams import EngineStreams
+from swarm_agent.rpc.management_client import request_readmission
+from swarm_agent.system.background import end, is_set_within, spawn
 from swarm_agent.worker.samples import Samples
 
 from .description import Describer

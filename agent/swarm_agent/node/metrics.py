@@ -14,14 +14,14 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from swarm_agent.engine import EngineError, EngineHttp
-from swarm_agent.histogram import Histogram
 from swarm_agent.manager.counts import Counts
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.states import TaskState
 from swarm_agent.network.reconciler import NetworkReconciler
 from swarm_agent.raft.settings import Status
 from swarm_agent.store.store import Store
+from swarm_agent.system.engine import EngineError, EngineHttp
+from swarm_agent.system.histogram import Histogram
 from swarm_agent.worker.worker import Worker
 
 GOSSIP_GAUGES = ("health", "rows", "owners", "repairs", "pulls_running")

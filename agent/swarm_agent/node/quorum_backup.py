@@ -11,7 +11,6 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from swarm_agent.identity.state import SavedState, new_raft_id
-from swarm_agent.management.server.signing import sign
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.quorum import ManagerPosition, QuorumReport
@@ -21,6 +20,7 @@ from swarm_agent.pki import authority, locking, tls
 from swarm_agent.pki.authority import Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.raft.messages import RaftMember, RaftMembership
+from swarm_agent.rpc.server.signing import sign
 from swarm_agent.store.tx import Tx
 
 from . import quorum, state_backup

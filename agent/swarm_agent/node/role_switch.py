@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from swarm_agent.background import spawn
 from swarm_agent.identity.renewal import Renewal
 from swarm_agent.identity.state import new_raft_id
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.host.management import RaftJoin
 from swarm_agent.model.objects import Node
+from swarm_agent.system.background import spawn
 
 from .checks import storage
 from .local_node import LocalNode

@@ -21,11 +21,9 @@ from pathlib import Path
 import aiohttp
 import msgspec
 
-from swarm_agent.background import is_set_within, race
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity import clones
 from swarm_agent.identity.addresses import join_host_port, split_host_port
-from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 from swarm_agent.model.errors import ClusterError, Forbidden, node_removed, reason_of
 from swarm_agent.model.session import (
     MAX_MESSAGE,
@@ -45,6 +43,8 @@ from swarm_agent.model.session import (
     decode_to_node,
     encode_message,
 )
+from swarm_agent.rpc.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
+from swarm_agent.system.background import is_set_within, race
 
 from .description import Describer
 from .local_node import LocalNode

@@ -25,7 +25,6 @@ from msgspec.structs import replace
 
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
-from swarm_agent.management.server.signing import sign
 from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
 from swarm_agent.manager.gossip_keys import KEY_SIZE
@@ -40,6 +39,7 @@ from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.messages import RaftMember, RaftMembership, SnapshotMeta
 from swarm_agent.raft.snapshots import Snapshots
+from swarm_agent.rpc.server.signing import sign
 from swarm_agent.store import archive
 from swarm_agent.store.archive import ArchiveError, ArchiveHead
 from swarm_agent.store.snapshot import SnapshotError

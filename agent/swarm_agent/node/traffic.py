@@ -1,7 +1,7 @@
 """The last hour of each service's requests through this host's router, for the web page's charts.
 
 The router's counters are read every 10 seconds. Only steps with requests are kept, so an idle service needs no memory
-and one that is always busy about 25 KiB. A manager adds up the histories of all routers (overview/traffic.py).
+and one that is always busy about 25 KiB. A manager adds up the histories of all routers (status/traffic.py).
 """
 
 from __future__ import annotations

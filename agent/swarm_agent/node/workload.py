@@ -12,6 +12,9 @@ from typing import Any, NoReturn
 from swarm_agent.backups import sync_protocol
 from swarm_agent.backups.host import HostBackups
 from swarm_agent.backups.job import SaveState
+from swarm_agent.backups.scratch.host import HostProofs
+from swarm_agent.backups.scratch.reads import HostReads
+from swarm_agent.backups.scratch.starts import ProofTools
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.container_names import configure_task
 from swarm_agent.dataplane.data_plane import DataPlane
@@ -32,11 +35,8 @@ from swarm_agent.model.session import Assignments, Prefetch, Welcome
 from swarm_agent.model.stack.logs import LogOrders
 from swarm_agent.model.volume.volume_messages import VolumeOrders
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.proofs.host import HostProofs
-from swarm_agent.proofs.reads import HostReads
-from swarm_agent.proofs.starts import ProofTools
-from swarm_agent.reserve import RESERVE
 from swarm_agent.router.router import Router
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes import moves
 from swarm_agent.volumes.local_volumes import LocalVolumes
 from swarm_agent.volumes.store import HOME as VOLUMES_HOME

@@ -18,7 +18,7 @@ from functools import cached_property
 from pathlib import Path
 
 from swarm_agent.model.objects import NodeTLSInfo
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.reserve import RESERVE
 
 from . import locking
 from .authority import Identity, identity_of_pem, is_key_of, issuer_of, validity

@@ -20,8 +20,8 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
-from swarm_agent import background
 from swarm_agent.model.errors import NoLeader
+from swarm_agent.system import background
 
 from .commit_notices import CommitNotices
 from .core import RaftCore

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.reserve import RESERVE
 
 from .errors import DiskFailed, FatalError
 

@@ -13,7 +13,7 @@ import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from swarm_agent.model.routing.routes import PORT, PROTOCOL
-from swarm_agent.netlink import Message, NetlinkSocket
+from swarm_agent.system.netlink import Message, NetlinkSocket
 
 from .plan import Server
 

@@ -20,8 +20,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingState
-from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.kernel import links
+from swarm_agent.system.netlink import NetlinkSocket
 
 from . import files
 from .stepping_aside import RouterDecision

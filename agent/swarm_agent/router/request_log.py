@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from swarm_agent.background import is_set_within
 from swarm_agent.model.routing.route_messages import RouteTable
 from swarm_agent.model.stack.logs import KeptRequest
 from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.system.background import is_set_within
 
 from .request_lines import RequestLine, parse_line
 from .request_socket import RequestSocket

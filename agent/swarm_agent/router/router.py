@@ -20,15 +20,15 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Protocol
 
-from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.dataplane.consumers import Consumers, Subscription
+from swarm_agent.dataplane.probes.rows import RouterHealth
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingState, RouterReport, RouteTable
 from swarm_agent.model.routing.trials import Silence, TrialOrders, TrialReport
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
-from swarm_agent.paths.rows import RouterHealth
+from swarm_agent.system.background import end, is_set_within, spawn
 
 from . import connections, request_lines, syntax
 from .config import Site

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from swarm_agent.paths.rows import RouterHealth
+from swarm_agent.dataplane.probes.rows import RouterHealth
 
 PATIENCE = 5.0  # seconds; the other routers may be about to find the same fault
 

@@ -14,7 +14,6 @@ from typing import Protocol
 import aiohttp
 from msgspec.structs import replace
 
-from swarm_agent.background import end, spawn
 from swarm_agent.model.routing.trials import (
     IN_A_ROW,
     NO_ANSWER,
@@ -29,6 +28,7 @@ from swarm_agent.model.routing.trials import (
     TrialReport,
     is_failure,
 )
+from swarm_agent.system.background import end, spawn
 
 from .plan import Server, Standby
 from .tallies import RecentPast, TrialCounts, parse_paths

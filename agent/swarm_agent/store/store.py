@@ -18,13 +18,13 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol, TypeVar
 
-from swarm_agent.background import Listeners
-from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import OutOfSequence, UnknownError
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.objects import Task, Version
+from swarm_agent.system.background import Listeners
+from swarm_agent.system.histogram import Histogram
 
 from . import snapshot
 from .tx import Batch, BatchFull, StoreEntry, TooLarge, Tx, decode_entry, encode_entry

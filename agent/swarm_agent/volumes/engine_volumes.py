@@ -14,9 +14,9 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.engine import EngineHttp, EngineRefusal, lines
 from swarm_agent.model.service.container_labels import OWN_LABEL, VOLUMES_HOLDER, believed
 from swarm_agent.model.volume.kept_folders import cleaned, is_inside
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, lines
 
 ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 """The form of the names that the engine gives to anonymous volumes. A user may choose such a name too."""

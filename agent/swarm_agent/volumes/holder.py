@@ -16,9 +16,9 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any
 
-from swarm_agent.engine import EngineHttp, EngineRefusal, refusal
 from swarm_agent.model.service.container_labels import VOLUMES_HOLDER
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, refusal
+from swarm_agent.system.reserve import RESERVE
 
 from .engine_volumes import HOLDER_LABEL, VolumeUser
 

@@ -12,9 +12,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from swarm_agent.background import end
-from swarm_agent.engine import EngineGone, EngineRefusal
 from swarm_agent.model.volume.volume_messages import MovePhase, MoveProgress, Survey, Transfer, VolumeOrders
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import EngineGone, EngineRefusal
 
 from . import moves, programs
 from .errors import VolumeError

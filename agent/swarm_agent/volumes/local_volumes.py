@@ -19,8 +19,6 @@ from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
 
-from swarm_agent.background import end, is_set_within, spawn
-from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal
 from swarm_agent.model.objects import Task
 from swarm_agent.model.volume.volume_labels import NAME, mounts_of
 from swarm_agent.model.volume.volume_messages import (
@@ -35,6 +33,8 @@ from swarm_agent.model.volume.volume_messages import (
 )
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.system.background import end, is_set_within, spawn
+from swarm_agent.system.engine import EngineError, EngineGone, EngineHttp, EngineRefusal
 from swarm_agent.transfers.tunnel import Tunnel
 
 from . import moves, reports

@@ -29,10 +29,10 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineError, EngineRefusal
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.volume.volume_messages import MovePhase, MoveProgress, NeededImage, Transfer
 from swarm_agent.pki.files import write_private
+from swarm_agent.system.engine import EngineError, EngineRefusal
 from swarm_agent.transfers.tunnel import Tunnel
 from swarm_client.rules.words import format_size
 

@@ -29,7 +29,7 @@ from swarm_agent.model.volume.volume_messages import (
     Transfer,
     VolumeOrders,
 )
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.reserve import RESERVE
 
 from . import stamps
 from .engine_volumes import EngineVolume, EngineVolumes

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from swarm_agent.background import is_set_within
+from swarm_agent.system.background import is_set_within
 
 from . import programs
 from .errors import VolumeError

@@ -31,7 +31,7 @@ import msgspec
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volume_messages import Marker, SetAside, Transfer
 from swarm_agent.pki.files import write_vital
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.reserve import RESERVE
 
 from .errors import VolumeError
 

@@ -18,13 +18,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineRefusal
 from swarm_agent.images.references import ImageInfo, image_reference, is_digest
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.container_labels import CONTENT_HOLDER, COPY, OWN_LABEL
 from swarm_agent.model.specs import Mount, VolumeOptions
 from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.project_folders import CONTENT, CONTENT_ROOT, MAX_WRITTEN, content_mounts, folder_images
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.volumes.holder import delays_shutdown, sleeper

@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal, decoded, lines
 from swarm_agent.model.service.container_labels import believed
+from swarm_agent.system.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal, decoded, lines
 
 NEWEST_API = (1, 51)
 

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from typing import Any
 
-from swarm_agent.engine import EngineRefusal
+from swarm_agent.system.engine import EngineRefusal
 
 from .engine_calls import Engine
 

@@ -14,10 +14,10 @@ import tarfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.specs import Mount, VolumeOptions
 from swarm_agent.model.volume.merged_folders import is_merged
 from swarm_agent.model.volume.project_folders import OWNER, is_data
+from swarm_agent.system.engine import EngineRefusal
 
 from .engine_calls import Engine
 from .files import confinement

@@ -15,12 +15,12 @@ import contextlib
 import logging
 from collections.abc import Callable
 
-from swarm_agent.background import end
-from swarm_agent.engine import EngineError, EngineRefusal
 from swarm_agent.images.origins import Failure, failure_of
 from swarm_agent.images.references import ImageInfo, image_reference, is_digest, registry_host
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.image.images import ImageOffer
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import EngineError, EngineRefusal
 
 from .engine_calls import Engine
 from .pull_watch import PullWatch, Stalled

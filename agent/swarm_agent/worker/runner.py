@@ -21,8 +21,6 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from swarm_agent.background import end, is_set_within, spawn
-from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
@@ -34,7 +32,9 @@ from swarm_agent.model.service.runs import RUN_OF
 from swarm_agent.model.specs import ContainerSpec, read_memory_limit
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.project_folders import content_mounts, folder_images
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.background import end, is_set_within, spawn
+from swarm_agent.system.engine import EngineError, EngineGone, EngineRefusal
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
 from swarm_agent.volumes.local_volumes import LocalVolumes
 

@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Collection, Container, Sequence
 from dataclasses import dataclass
 
-from swarm_agent.netlink import NetlinkSocket, attributes, socket_inside
+from swarm_agent.system.netlink import NetlinkSocket, attributes, socket_inside
 
 log = logging.getLogger(__name__)
 

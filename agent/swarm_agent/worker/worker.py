@@ -20,8 +20,6 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.background import end, is_set_within, spawn
-from swarm_agent.engine import EngineError, EngineGone
 from swarm_agent.images.references import image_reference
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
@@ -31,6 +29,8 @@ from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.model.volume.volume_messages import NeededImage
+from swarm_agent.system.background import end, is_set_within, spawn
+from swarm_agent.system.engine import EngineError, EngineGone
 from swarm_agent.volumes.local_volumes import LocalVolumes
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL, host_ports

@@ -17,7 +17,7 @@ from rich.cells import cell_len
 from rich.text import Text
 
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.overview.activity import Activity, judge_activity
+from swarm_agent.status.activity import Activity, judge_activity
 from swarm_client.rules.words import format_count
 
 State = dict[str, Any]

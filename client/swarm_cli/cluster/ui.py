@@ -67,7 +67,7 @@ def ui(
     if not swarm.get("ControlAvailable") and not listen:  # with --listen, serve anyway: it may be promoted
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
         raise ClientError(worker_error(managers) if managers else "this host is in no cluster")
-    from swarm_agent.gateway import run as gateway  # imports a web server, which no other command needs
+    from swarm_agent.webui import run as gateway  # imports a web server, which no other command needs
 
     try:
         if listen:

@@ -21,7 +21,6 @@ import aiohttp
 
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import state_at
-from swarm_agent.management.management_client import request_admission
 from swarm_agent.model.objects import NodeDescription, Task, TaskStatus
 from swarm_agent.model.session import Assignments, DataPath, FromNode, ManagerPeer, TaskStatusUpdate, ToNode
 from swarm_agent.model.specs import Platform, Resources
@@ -31,6 +30,7 @@ from swarm_agent.node.description import AGENT
 from swarm_agent.node.news import NodeNews
 from swarm_agent.node.session import SessionClient
 from swarm_agent.pki import tls
+from swarm_agent.rpc.management_client import request_admission
 
 MANAGER = "127.0.0.1:2377"
 STARTING = 0.3  # seconds

@@ -15,14 +15,14 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from swarm_agent.background import end
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_6, V0_7
 from swarm_agent.model.stack.access import AccessKey, ManagerLogin
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.node import authorized_keys, ssh_login
-from swarm_agent.overview.tracker import OverviewTracker
 from swarm_agent.pki.ssh_keys import read_public_key
+from swarm_agent.status.tracker import OverviewTracker
+from swarm_agent.system.background import end
 from swarm_cli import swarmctl as main
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError

@@ -11,8 +11,8 @@ import socket
 import aiohttp
 import pytest
 
-from swarm_agent.engine import EngineHttp, _Connector
 from swarm_agent.model.errors import Unavailable
+from swarm_agent.system.engine import EngineHttp, _Connector
 
 
 def test_the_overridden_method_has_the_parameters_of_aiohttps():

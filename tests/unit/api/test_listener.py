@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from swarm_agent import activation
 from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
 from swarm_agent.api.listener import NAME, ListenError, listen, listening
+from swarm_agent.system import activation
 from tests.unit.api.kit import SmallNode
 
 REQUEST = b"GET /_ping HTTP/1.1\r\nHost: x\r\n\r\n"

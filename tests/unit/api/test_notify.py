@@ -16,8 +16,8 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import read_addresses
 from swarm_agent.model.objects import Secret
-from swarm_agent.notifications.messages import Notification
-from swarm_agent.notifications.sending import send
+from swarm_agent.status.notifications.messages import Notification
+from swarm_agent.status.notifications.sending import send
 from swarm_client.api.errors import ClientError
 from tests.support.mail import mail_server
 from tests.support.router_rig import certificate

@@ -8,7 +8,7 @@ from asyncio.subprocess import PIPE
 import pytest
 from aiohttp import web
 
-from swarm_agent.engine import EngineHttp
+from swarm_agent.system.engine import EngineHttp
 from tests.unit.backups.bench import new_bench
 
 

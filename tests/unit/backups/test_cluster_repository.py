@@ -23,7 +23,7 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.transfers import Source
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
-from swarm_agent.reserve import RESERVE
+from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes.programs import started, succeed
 from tests.support import quick_restic
 from tests.support.backup_hosts import BackupCluster

@@ -20,7 +20,7 @@ from swarm_agent.model.backup.offsite import PATH, KeyRights, Protection
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volumes import Volume, VolumeState
-from swarm_agent.overview.volumes import VolumeRows
+from swarm_agent.status.volumes import VolumeRows
 from swarm_client.api.client import Client
 from swarm_client.operations import offsite as module_utils
 from tests.support.s3 import KEYS, SECRET_KEY

@@ -19,7 +19,7 @@ from swarm_agent.model.backup.backups import STATE, BackupState
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
-from swarm_agent.overview.offsite import problems
+from swarm_agent.status.offsite import problems
 from swarm_cli import swarmctl as main
 from swarm_client.api.errors import ClientError
 from tests.support import quick_restic, s3, sftp

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.backups import pause
 from swarm_agent.backups.errors import BackupError
-from swarm_agent.engine import EngineRefusal
+from swarm_agent.system.engine import EngineRefusal
 
 STARTING = {"Status": "starting"}
 

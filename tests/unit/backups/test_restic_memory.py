@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarm_agent.background import end
 from swarm_agent.backups import host, restic_memory
 from swarm_agent.backups.restic_memory import ResticPriority
+from swarm_agent.backups.scratch import reads, run
 from swarm_agent.model.backup.backup_messages import BackupOrders
-from swarm_agent.proofs import reads, run
+from swarm_agent.system.background import end
 from tests.support.waiting import until
 from tests.unit.backups.bench import V1
 

@@ -14,7 +14,7 @@ from swarm_agent.model.image.image_copies import LOCAL, ImageRecord, key_of
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
-from swarm_agent.overview.volumes import VolumeRows
+from swarm_agent.status.volumes import VolumeRows
 from tests.unit.backups.bench import HOUR, MINUTE, V1
 
 

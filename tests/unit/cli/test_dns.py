@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from swarm_agent.dns.service import DnsService
+from swarm_agent.dataplane.dns.service import DnsService
 from swarm_agent.identity.settings import Settings
 from swarm_cli.cluster import network
 from swarm_cli.swarmctl import build_parser, execute

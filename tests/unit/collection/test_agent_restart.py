@@ -4,7 +4,6 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock
 from ansible_collections.swarm.cluster.plugins.modules.swarm_agent import Found, plan
 
-from swarm_agent import activation
 from swarm_agent.api import listener
 from swarm_agent.identity.state import StateFolder
 from swarm_agent.pki import locking
@@ -33,7 +32,6 @@ def test_what_needs_a_new_process(found, restart):
 
 
 def test_the_units_use_the_agents_names():
-    assert activation.__file__.endswith(agent_units.ACTIVATION.partition("site-packages")[2])
     assert f"FileDescriptorName={listener.NAME}\n" in agent_units.SOCKET_TEXT
 
 

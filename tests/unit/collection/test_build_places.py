@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from swarm_agent.management.engine_streams import unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.constraints import node_satisfies
+from swarm_agent.rpc.engine_streams import unavailable
 from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options

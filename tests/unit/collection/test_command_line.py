@@ -26,7 +26,7 @@ for module, names in ((select, "epoll POLLRDHUP"), (socket, "AF_NETLINK AF_PACKE
                       (os, "O_PATH O_TMPFILE memfd_create getxattr setxattr pidfd_open sched_getaffinity fdatasync")):
     for name in names.split():
         vars(module).pop(name, None)
-import swarm_cli, swarm_agent.gateway.run
+import swarm_cli, swarm_agent.webui.run
 for found in pkgutil.walk_packages(swarm_cli.__path__, "swarm_cli."):
     found.name.endswith("__main__") or importlib.import_module(found.name)
 print(*sys.modules)

@@ -11,7 +11,7 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.variables import VariableRecord
 from swarm_agent.node.introspection import Introspection
-from swarm_agent.overview.compose import compose
+from swarm_agent.status.compose import compose
 from tests.support.terminal import answering
 from tests.unit.collection.test_env_verb import PATH, project, stored  # noqa: F401
 from tests.unit.collection.test_history import shop  # noqa: F401

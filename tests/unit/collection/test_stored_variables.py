@@ -6,7 +6,7 @@ import re
 import pytest
 
 from swarm_agent.model.objects import Service
-from swarm_agent.overview.compose import compose
+from swarm_agent.status.compose import compose
 from swarm_client.compose.finding import complete_request
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import load_project

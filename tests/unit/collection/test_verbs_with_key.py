@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from swarm_agent.api.keyed.door import KeyDoor
 from swarm_agent.api.listener import KEY_SOCKET, listen
 from swarm_agent.api.proxy import join
-from swarm_agent.engine import connect
 from swarm_agent.model import times
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.stack.access import AccessKey, Grant
+from swarm_agent.system.engine import connect
 from swarm_cli.project import logs
 from swarm_client.deploy import run
 from swarm_client.deploy.rollout import lock

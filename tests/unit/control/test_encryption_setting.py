@@ -23,7 +23,7 @@ from swarm_agent.model.objects import (
 )
 from swarm_agent.model.report.encryption_stages import EncryptionStage, HostEncryption
 from swarm_agent.model.specs import SwarmSpec
-from swarm_agent.overview.encryption import problems
+from swarm_agent.status.encryption import problems
 from tests.memory_store import memory_store
 
 OFF, PREPARED, SENDING, ON = EncryptionStage

@@ -10,7 +10,6 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from msgspec.structs import replace
 
-from swarm_agent.management.server import signing
 from swarm_agent.manager.control import roots
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Cluster, JoinTokens, Node, NodeDescription, NodeTLSInfo
@@ -19,6 +18,7 @@ from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.tokens import new_token, parse_token, root_digest
+from swarm_agent.rpc.server import signing
 
 NOW = datetime.datetime.now(datetime.UTC)
 YEAR = datetime.timedelta(days=366)

@@ -7,12 +7,12 @@ from dnslib import EDNS0, PTR, QTYPE, RCODE, RR, A, DNSRecord
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarm_agent.dns import messages
-from swarm_agent.dns.answers import ZoneView
-from swarm_agent.dns.forward import Forwarder
-from swarm_agent.dns.messages import Question, aged, lifetime, make_answer, read_question
-from swarm_agent.dns.server import Responder
-from swarm_agent.dns.zones import Directory, build
+from swarm_agent.dataplane.dns import messages
+from swarm_agent.dataplane.dns.answers import ZoneView
+from swarm_agent.dataplane.dns.forward import Forwarder
+from swarm_agent.dataplane.dns.messages import Question, aged, lifetime, make_answer, read_question
+from swarm_agent.dataplane.dns.server import Responder
+from swarm_agent.dataplane.dns.zones import Directory, build
 from swarm_agent.model.network.rows import PortRow
 from tests.unit.dns.tables import NETWORKS, row
 

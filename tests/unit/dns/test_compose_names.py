@@ -4,8 +4,8 @@ import ipaddress
 
 from msgspec.structs import replace
 
-from swarm_agent.dns.answers import ZoneView
-from swarm_agent.dns.zones import Directory, build
+from swarm_agent.dataplane.dns.answers import ZoneView
+from swarm_agent.dataplane.dns.zones import Directory, build
 from tests.unit.dns.tables import NETWORKS, row
 
 

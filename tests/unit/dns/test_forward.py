@@ -10,10 +10,10 @@ import subprocess
 import pytest
 from dnslib import RCODE, DNSRecord
 
-from swarm_agent.dns import forward
-from swarm_agent.dns.forward import Forwarder, host_resolvers
-from swarm_agent.dns.messages import read_question
-from swarm_agent.resolvers import nameservers, of_engine
+from swarm_agent.dataplane.dns import forward
+from swarm_agent.dataplane.dns.forward import Forwarder, host_resolvers
+from swarm_agent.dataplane.dns.messages import read_question
+from swarm_agent.system.resolvers import nameservers, of_engine
 from tests.unit.dns.sockets import Resolver, saying, silent
 
 FIRST, SECOND, NOBODY = "127.0.54.1", "127.0.54.2", "127.0.54.3"

@@ -9,11 +9,11 @@ import socket
 import pytest
 from dnslib import RCODE
 
-from swarm_agent import activation
-from swarm_agent.dns.service import CustomResolvers, DnsService
+from swarm_agent.dataplane.dns.service import CustomResolvers, DnsService
 from swarm_agent.model.network.rows import AddressRow, EndpointRow
 from swarm_agent.model.objects import Network
 from swarm_agent.model.specs import IPAMConfig, IPAMOptions, NetworkSpec
+from swarm_agent.system import activation
 from tests.support.waiting import until
 from tests.unit.dns.sockets import Resolver, ask, ask_stream, saying
 from tests.unit.ports import free_port
@@ -155,7 +155,7 @@ async def test_the_server_listens_on_an_address_that_does_not_exist_yet(dns, out
 
 
 async def test_an_address_in_use_is_logged_once_and_bound_later(dns, outside, caplog, monkeypatch):
-    monkeypatch.setattr("swarm_agent.dns.service.RETRY", 0.05)
+    monkeypatch.setattr("swarm_agent.dataplane.dns.service.RETRY", 0.05)
     other = Resolver(saying("192.0.2.2"))
     await other.start("127.71.1.4", outside.port)
     dns.update(NETWORKS, {"n1": "127.71.1.4/24"}, ROWS)

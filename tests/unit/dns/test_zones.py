@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from swarm_agent.dns.answers import ZoneView
-from swarm_agent.dns.zones import Directory, build
+from swarm_agent.dataplane.dns.answers import ZoneView
+from swarm_agent.dataplane.dns.zones import Directory, build
 from swarm_agent.model.network.rows import PortRow
 from tests.unit.dns.tables import NETWORKS, network, row
 

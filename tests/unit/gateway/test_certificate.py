@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.gateway import certificate
 from swarm_agent.pki.authority import has_name, is_key_of, validity
+from swarm_agent.webui import certificate
 
 
 def test_a_generated_certificate_is_kept_until_it_expires_soon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

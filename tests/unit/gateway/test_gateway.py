@@ -17,13 +17,13 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from swarm_agent.api.ui import OverviewFeed
-from swarm_agent.gateway.rules import Role, User, is_allowed, is_same_origin
-from swarm_agent.gateway.server import Gateway
-from swarm_agent.gateway.sign_in import ClusterTokens, LocalSignIn
-from swarm_agent.gateway.upstream import Upstream
 from swarm_agent.model import times
 from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import ContainerSpec, Replicated, ServiceMode, ServiceSpec, TaskSpec
+from swarm_agent.webui.rules import Role, User, is_allowed, is_same_origin
+from swarm_agent.webui.server import Gateway
+from swarm_agent.webui.sign_in import ClusterTokens, LocalSignIn
+from swarm_agent.webui.upstream import Upstream
 from tests.unit.api.kit import Door
 
 TOKENS = "/swarm-agent/v1/page-tokens"

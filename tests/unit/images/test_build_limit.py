@@ -2,11 +2,11 @@
 
 import pytest
 
-from swarm_agent.background import end
 from swarm_agent.images import build_limit
 from swarm_agent.images.build_limit import MIB, SLICE, BuildLimit, NoLimit, automatic_limit, cgroup_parent
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.image import build_labels
+from swarm_agent.system.background import end
 from tests.support.waiting import until
 
 V1 = {"limit": f"memory/{SLICE}/memory.limit_in_bytes", "cpu": f"cpu/{SLICE}/cpu.shares"}

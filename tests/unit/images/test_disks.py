@@ -10,7 +10,7 @@ from swarm_agent.images.cleanup import Retention, is_due
 from swarm_agent.manager.dispatcher import reported
 from swarm_agent.model.host.disks import INODES, SPACE, DiskRoom, shortages
 from swarm_agent.model.objects import DiskShortage, Node, NodeDescription
-from swarm_agent.overview import disks
+from swarm_agent.status import disks
 from tests.memory_store import memory_store
 from tests.unit.manager.scheduler_world import World, node, placed, replace, task
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.engine import EngineRefusal
 from swarm_agent.images.archive import EngineArchive
+from swarm_agent.system.engine import EngineRefusal
 
 REFUSAL = b'HTTP/1.1 500 Internal Server Error\r\nContent-Length: 38\r\n\r\n{"message":"no space left on device"}\n'
 

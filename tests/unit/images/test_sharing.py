@@ -19,7 +19,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarm_agent.engine import EngineRefusal
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.images import sharing
@@ -37,6 +36,7 @@ from swarm_agent.model.transfers import Source, Ticket
 from swarm_agent.pki import authority
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key, public_key, sign_ticket
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.transfers.connection import WELCOME
 
 BLOBS = [b"base", os.urandom(3 * CHUNK)]

@@ -21,7 +21,7 @@ def test_each_deep_file_has_a_row_and_each_pattern_matches():
 
 
 def test_a_source_a_helper_and_a_test_file_are_covered_and_a_page_is_not():
-    paths = ["agent/swarm_agent/dns/zones.py", "tests/support/knot.py", "tests/lab/test_pki.py", "README.md"]
+    paths = ["agent/swarm_agent/dataplane/dns/zones.py", "tests/support/knot.py", "tests/lab/test_pki.py", "README.md"]
     found = [set(map(name_of, covering(path, FILES))) for path in paths]
     assert found == [{"dns"}, {"acme", "acme_dns", "acme_dns_cache"}, {"pki"}, set()]
 

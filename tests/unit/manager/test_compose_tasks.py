@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.model.service.extensions import COMPOSE
 from swarm_agent.model.specs import RestartPolicy
-from swarm_agent.overview.services import summarize
+from swarm_agent.status.services import summarize
 from tests.sim.orchestration_world import clock, update_config, world
 from tests.sim.virtual_time import run
 

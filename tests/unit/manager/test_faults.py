@@ -11,7 +11,7 @@ from swarm_agent.model.host.checks import MAX_FAULTS, MEANINGS, CheckReport
 from swarm_agent.model.objects import AgentDescription, Fault, Node, NodeDescription, NodeStatus
 from swarm_agent.model.session import Heartbeat, Hello
 from swarm_agent.model.times import SECOND
-from swarm_agent.overview import faults
+from swarm_agent.status import faults
 from tests.sim import virtual_time
 from tests.unit.manager.dispatcher_world import Peer, simulate
 

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from swarm_agent.api import image_copies
-from swarm_agent.management.server.image_calls import ImageCalls
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.images import locations, loop, safety
@@ -28,8 +27,9 @@ from swarm_agent.model.image.images import ImageRequest
 from swarm_agent.model.objects import Cluster, DiskShortage, Node, NodeDescription, NodeStatus, Service, Task
 from swarm_agent.model.specs import ContainerSpec, Mount, NodeSpec, Platform, ServiceSpec, SwarmSpec, TaskSpec
 from swarm_agent.model.stack.deployments import Deployment
-from swarm_agent.overview import images
 from swarm_agent.pki.row_signatures import new_key
+from swarm_agent.rpc.server.image_calls import ImageCalls
+from swarm_agent.status import images
 from swarm_cli.cluster.image import copies
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.image.spares import await_spares

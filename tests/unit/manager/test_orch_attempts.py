@@ -8,7 +8,7 @@ from swarm_agent.manager.orchestrator.attempts import GROUPS
 from swarm_agent.model.objects import Task
 from swarm_agent.model.specs import OrchestrationConfig, RestartPolicy
 from swarm_agent.model.times import SECOND
-from swarm_agent.overview.services import summarize
+from swarm_agent.status.services import summarize
 from tests.sim.orchestration_world import replace
 from tests.sim.simulated import simulated
 from tests.sim.virtual_time import clock

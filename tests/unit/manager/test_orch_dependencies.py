@@ -22,7 +22,7 @@ from swarm_agent.model.specs import (
     ServiceMode,
 )
 from swarm_agent.model.states import TaskState as S
-from swarm_agent.overview.services import summarize
+from swarm_agent.status.services import summarize
 from tests.sim.orchestration_world import replace, update_config
 from tests.sim.simulated import simulated
 from tests.sim.virtual_time import clock

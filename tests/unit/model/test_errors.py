@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.engine import EngineGone, EngineHttp
 from swarm_agent.model.errors import reason_of
+from swarm_agent.system.engine import EngineGone, EngineHttp
 
 
 def test_every_error_has_a_reason() -> None:

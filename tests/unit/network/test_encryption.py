@@ -13,7 +13,6 @@ import pytest
 from swarm_agent.model.network.rows import PeerRow
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.specs import Driver, NetworkSpec
-from swarm_agent.netlink import attributes, pack
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.diff import Remove, Set, kernel_operations
 from swarm_agent.network.plan.encryption import LACKING
@@ -22,6 +21,7 @@ from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.state import KernelState, Rule, WireGuard
 from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, NetworkTables, NetworkUnavailable, own_peer_rows
 from swarm_agent.network.reconciler import NetworkReconciler
+from swarm_agent.system.netlink import attributes, pack
 
 
 def key(number: int) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_agent.netlink import pack
 from swarm_agent.network.choice import choose
 from swarm_agent.network.kernel.ipvs import encoded, is_ours
 from swarm_agent.network.plan.diff import Set, additions
@@ -12,6 +11,7 @@ from swarm_agent.network.plan.frontends import Backends, FrontendPort, Target, V
 from swarm_agent.network.plan.ipvs_balancer import add_frontends, numbers
 from swarm_agent.network.plan.names import LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
+from swarm_agent.system.netlink import pack
 
 A, B, C = ((f"10.0.0.{number}", 80) for number in (3, 4, 5))
 NETWORK = EngineNetwork("net", "net", "swb-net", "10.0.1.0/24", "10.0.1.2", "", 1450)

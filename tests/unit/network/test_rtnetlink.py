@@ -2,9 +2,9 @@
 
 import pytest
 
-from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.kernel import links, rtnetlink
 from swarm_agent.network.plan.diff import Remove, Set
+from swarm_agent.system.netlink import NetlinkSocket
 
 MAC = "02:42:0a:00:01:05"
 ENTRIES = [

@@ -2,13 +2,13 @@
 
 import pytest
 
-from swarm_agent.engine import EngineGone
 from swarm_agent.identity import address_change
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import SavedState, state_at
-from swarm_agent.management.raft_transport import PeerTransport
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki.authority import Identity
+from swarm_agent.rpc.raft_transport import PeerTransport
+from swarm_agent.system.engine import EngineGone
 
 GONE = "192.0.2.7"  # for documentation (RFC 5737): no host has it
 

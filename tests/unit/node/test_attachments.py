@@ -9,14 +9,14 @@ import msgspec
 import pytest
 
 from swarm_agent.dataplane.attachments import Attachments
-from swarm_agent.engine import EngineRefusal
-from swarm_agent.management.server import attachment_calls
 from swarm_agent.model.errors import Forbidden, NoLeader, NotFound, PermissionDenied, UnknownError
 from swarm_agent.model.network.rows import EndpointRow
 from swarm_agent.model.objects import Network, NetworkAttachment, Task, TaskStatus
 from swarm_agent.model.session import Assignments
 from swarm_agent.model.specs import NetworkAttachmentSpec, NetworkSpec, TaskSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.rpc.server import attachment_calls
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.worker.engine_calls import Container, ListedContainer
 from tests.memory_store import memory_store
 from tests.support.waiting import until

@@ -11,13 +11,13 @@ import time
 import pytest
 
 from swarm_agent.identity import address_change
-from swarm_agent.management import management_client
 from swarm_agent.model.errors import Unauthorized, Unavailable
 from swarm_agent.model.requests import JoinRequest
 from swarm_agent.node import founding, joining, lifecycle
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.locking import format_unlock_key
 from swarm_agent.pki.tokens import new_token
+from swarm_agent.rpc import management_client
 from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port

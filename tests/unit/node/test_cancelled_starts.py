@@ -7,12 +7,12 @@ import socket
 
 import pytest
 
-from swarm_agent.dns.server import Listener
+from swarm_agent.dataplane.dns.server import Listener
 from swarm_agent.gossip import GossipNode
-from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.server.server import ManagementServer
 from tests.unit.ports import free_port
 
 NOW = datetime.datetime.now(datetime.UTC)

@@ -13,8 +13,6 @@ from swarm_agent.identity.certificates import CertificateStore, renewal_time
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder
-from swarm_agent.management.management_client import LeaderClient
-from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.session import ManagerPeer
@@ -24,6 +22,8 @@ from swarm_agent.node.membership import Membership
 from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.management_client import LeaderClient
+from swarm_agent.rpc.server.server import ManagementServer
 from swarm_agent.worker.engine_calls import Engine
 from tests.memory_store import memory_store
 from tests.support.waiting import until

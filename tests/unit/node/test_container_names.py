@@ -16,12 +16,12 @@ import pytest
 from dnslib import DNSRecord
 
 from swarm_agent.dataplane.container_names import MARK, configure_container, configure_task, with_servers
-from swarm_agent.dns.forward import Forwarder
-from swarm_agent.dns.messages import read_question
+from swarm_agent.dataplane.dns.forward import Forwarder
+from swarm_agent.dataplane.dns.messages import read_question
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
-from swarm_agent.netlink import socket_inside
-from swarm_agent.resolvers import nameservers
+from swarm_agent.system.netlink import socket_inside
+from swarm_agent.system.resolvers import nameservers
 from swarm_agent.worker.engine_calls import Container
 
 ENGINES = "search example.com\nnameserver 127.0.0.11\noptions ndots:0\n"

@@ -12,9 +12,6 @@ from unittest.mock import Mock
 import aiohttp
 import pytest
 
-from swarm_agent.management.engine_streams import EngineStreams
-from swarm_agent.management.server import engine_streams
-from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.session import OpenStream
@@ -22,6 +19,9 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.engine_streams import EngineStreams
+from swarm_agent.rpc.server import engine_streams
+from swarm_agent.rpc.server.server import ManagementServer
 from tests.memory_store import memory_store
 from tests.unit.node.two_managers import listen
 

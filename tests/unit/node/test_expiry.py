@@ -11,11 +11,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.background import is_set_within
 from swarm_agent.identity import expiry
 from swarm_agent.identity.state import StateFolder
-from swarm_agent.management.management_client import RemoteError, call, request_readmission
-from swarm_agent.management.server import manager_calls, peers
 from swarm_agent.manager.control import nodes as node_control
 from swarm_agent.manager.control import roots
 from swarm_agent.model.errors import HOST_REMOVED, BadRequest, ClusterError, Unavailable
@@ -27,11 +24,14 @@ from swarm_agent.model.specs import CAConfig, SwarmSpec
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.node import dismissal
 from swarm_agent.node.role_switch import RoleSwitch
-from swarm_agent.overview.hosts import node_problem
 from swarm_agent.pki import authority, locking, tls
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.tokens import new_token
+from swarm_agent.rpc.management_client import RemoteError, call, request_readmission
+from swarm_agent.rpc.server import manager_calls, peers
+from swarm_agent.status.hosts import node_problem
+from swarm_agent.system.background import is_set_within
 from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.management.management_client import LeaderClient, RemoteError
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import JoinRequest
 from swarm_agent.pki import tls
+from swarm_agent.rpc.management_client import LeaderClient, RemoteError
 from tests.support.waiting import until
 from tests.unit.node.two_managers import PATIENCE
 from tests.unit.node.whole_node import init_request

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent.images.references import ImageInfo
-from swarm_agent.management.server import image_calls
 from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.image.images import ImageRequest
 from swarm_agent.model.objects import Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec, Platform
 from swarm_agent.model.volume.volume_messages import NeededImage
 from swarm_agent.pki.row_signatures import new_key
+from swarm_agent.rpc.server import image_calls
 from tests.memory_store import memory_store
 from tests.support.waiting import until
 

@@ -13,10 +13,6 @@ import pytest
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import StateFolder
-from swarm_agent.management import management_client
-from swarm_agent.management.management_client import LeaderClient, request_admission
-from swarm_agent.management.server import server
-from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import BadRequest, ClusterError, Unavailable
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.specs import CAConfig, SwarmSpec
@@ -24,6 +20,10 @@ from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.raft.errors import NotLeader
+from swarm_agent.rpc import management_client
+from swarm_agent.rpc.management_client import LeaderClient, request_admission
+from swarm_agent.rpc.server import server
+from swarm_agent.rpc.server.server import ManagementServer
 from tests.memory_store import memory_store
 from tests.unit.node.two_managers import listen
 

@@ -9,7 +9,6 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.quorum import Quorum
 from msgspec.structs import replace
 
-from swarm_agent.management.management_client import RemoteError, call
 from swarm_agent.manager.control.nodes import remove_node
 from swarm_agent.model.errors import HOST_REMOVED, BadRequest, Conflict, Unavailable
 from swarm_agent.model.objects import Node
@@ -19,6 +18,7 @@ from swarm_agent.node import dismissal, quorum
 from swarm_agent.node.dismissal import DismissalWatch, is_dismissed
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.workload import Workload
+from swarm_agent.rpc.management_client import RemoteError, call
 from swarm_agent.worker.worker import Worker
 from swarm_cli.cluster.cluster import status
 from swarm_cli.cluster.console import console_for

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from swarm_agent.api.metrics_port import serve_metrics
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.gossip import GossipNode
-from swarm_agent.histogram import BOUNDS
 from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.gossip_keys import encode_meta
 from swarm_agent.model.network.rows import ENDPOINTS
@@ -22,6 +21,7 @@ from swarm_agent.node import metrics
 from swarm_agent.node.introspection import Introspection, explain_task
 from swarm_agent.node.metrics import LoopLag, counters, gauge
 from swarm_agent.raft.settings import MemberStatus, Status
+from swarm_agent.system.histogram import BOUNDS
 from tests.memory_store import memory_store
 from tests.sim.gossip_world import World
 from tests.unit.api.kit import raw_engine

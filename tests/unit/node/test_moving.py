@@ -7,7 +7,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.manager.dispatcher import assignments
 from swarm_agent.model.host.management import RaftJoin
 from swarm_agent.model.objects import Cluster, Config, Node
@@ -15,6 +14,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import ConfigSpec, RaftConfig
 from swarm_agent.node.manager_role import raft_settings
 from swarm_agent.raft.errors import RaftError
+from swarm_agent.rpc.management_client import LeaderClient
 from tests.support.waiting import until
 from tests.unit.node.two_managers import PATIENCE
 

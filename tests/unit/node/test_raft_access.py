@@ -7,12 +7,12 @@ import aiohttp
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.management.server.peers import refusal
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import rfc3339
 from swarm_agent.pki import tls
 from swarm_agent.raft.messages import RaftHeartbeat, encode_message
+from swarm_agent.rpc.server.peers import refusal
 from tests.support.waiting import until
 from tests.unit.node.two_managers import PATIENCE
 

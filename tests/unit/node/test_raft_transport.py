@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from swarm_agent.management import raft_transport
-from swarm_agent.management.raft_transport import PeerTransport
+from swarm_agent.rpc import raft_transport
+from swarm_agent.rpc.raft_transport import PeerTransport
 
 
 @pytest.fixture

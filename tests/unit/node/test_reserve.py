@@ -17,7 +17,7 @@ from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.messages import EntryKind, LogEntry
 from swarm_agent.raft.storage import Storage
 from swarm_agent.raft.wal import WriteBatch
-from swarm_agent.reserve import NAME, PIECE, RESERVE
+from swarm_agent.system.reserve import NAME, PIECE, RESERVE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a file system")
 

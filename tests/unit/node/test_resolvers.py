@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.dataplane.container_names import configure_container, resolvers
 from swarm_agent.dataplane.data_plane import DataPlane
-from swarm_agent.dns.service import CustomResolvers
+from swarm_agent.dataplane.dns.service import CustomResolvers
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState
 from swarm_agent.model.network import predefined

@@ -11,12 +11,12 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.background import end
 from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import DataPath, ManagerPeer, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.news import NodeNews
 from swarm_agent.node.session import SessionClient
+from swarm_agent.system.background import end
 from tests.support.waiting import until
 
 

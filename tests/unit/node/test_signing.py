@@ -7,10 +7,10 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from swarm_agent.management.server.signing import SigningFailed, _sign_externally, reaches
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.server.signing import SigningFailed, _sign_externally, reaches
 
 NOW = datetime.datetime.now(datetime.UTC)
 

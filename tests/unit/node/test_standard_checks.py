@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from swarm_agent.engine import EngineHttp
 from swarm_agent.model.host.checks import STALLED_AFTER
 from swarm_agent.model.session import Assignments
 from swarm_agent.model.times import SECOND
 from swarm_agent.node.checks import engine, storage
 from swarm_agent.node.checks.firewall import leads_to_engine
 from swarm_agent.node.checks.progress import ProgressCheck
+from swarm_agent.system.engine import EngineHttp
 from swarm_agent.worker.firewall_errors import explained
 from tests.support.waiting import until
 from tests.support.workerkit import NODE_ID, Recorder, make_task

@@ -11,7 +11,6 @@ from swarm_agent.identity import address_change
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import SavedState, StateFolder
-from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.model.host.management import RaftJoin
 from swarm_agent.model.objects import Node, NodeStatus
 from swarm_agent.model.requests import InitRequest
@@ -21,6 +20,7 @@ from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.rpc.management_client import LeaderClient
 from tests.support.waiting import until
 from tests.unit.ports import free_port
 

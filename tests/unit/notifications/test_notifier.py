@@ -15,7 +15,7 @@ from swarm_agent.model.notification.notifications import AlertReceiver
 from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, NodeStatus, Secret, TaskStatus
 from swarm_agent.model.specs import SecretSpec, SwarmSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.notifications.notifier import Notifier
+from swarm_agent.status.notifications.notifier import Notifier
 from tests.memory_store import memory_store
 from tests.sim import virtual_time
 from tests.unit.overview import kit
@@ -88,7 +88,7 @@ def story(test):
         await test(world)
 
     def run(monkeypatch):
-        monkeypatch.setattr("swarm_agent.notifications.notifier.PAUSE_FACTOR", 0)  # it follows real time
+        monkeypatch.setattr("swarm_agent.status.notifications.notifier.PAUSE_FACTOR", 0)  # it follows real time
         virtual_time.run(told())
 
     return run

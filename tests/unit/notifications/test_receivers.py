@@ -13,7 +13,7 @@ import pytest
 import requests
 from markdown_it import MarkdownIt
 
-from swarm_agent.notifications import program
+from swarm_agent.status.notifications import program
 from tests.support import programs
 from tests.support.waiting import eventually
 from tests.unit.ports import free_port

@@ -5,7 +5,7 @@ import pytest
 
 from swarm_agent.model.specs import ServiceMode
 from swarm_agent.model.states import TaskState
-from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.status.tracker import OverviewTracker
 from swarm_cli.cluster.screen import row
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node

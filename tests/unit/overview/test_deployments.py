@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
-from swarm_agent.overview.deployments import LONGEST, NEWEST
-from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.status.deployments import LONGEST, NEWEST
+from swarm_agent.status.tracker import OverviewTracker
 from tests.unit.overview.test_tracker import World
 
 

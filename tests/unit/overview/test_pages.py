@@ -30,9 +30,9 @@ from swarm_agent.model.specs import (
     UpdateConfig,
 )
 from swarm_agent.model.states import TaskState
-from swarm_agent.overview.compose import compose
-from swarm_agent.overview.schema import ServicePage
-from swarm_agent.overview.service_page import service_page
+from swarm_agent.status.compose import compose
+from swarm_agent.status.schema import ServicePage
+from swarm_agent.status.service_page import service_page
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project

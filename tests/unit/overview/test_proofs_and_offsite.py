@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.model.times import SECOND
-from swarm_agent.notifications.alerts import AlertWatch
-from swarm_agent.overview.schema import OffsiteRow, ProofRow
+from swarm_agent.status.notifications.alerts import AlertWatch
+from swarm_agent.status.schema import OffsiteRow, ProofRow
 from tests.unit.overview import kit
 from tests.unit.overview.kit import DAY, HOUR, NOW
 from tests.unit.overview.test_volumes_and_routes import problems, world  # noqa: F401

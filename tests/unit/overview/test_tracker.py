@@ -14,8 +14,8 @@ from swarm_agent.model import times
 from swarm_agent.model.objects import Node, NodeStatus, ObservedEnd, Service, Task, TaskStatus, UpdateStatus
 from swarm_agent.model.specs import ContainerSpec, Replicated, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.overview.schema import OverviewChange
-from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.status.schema import OverviewChange
+from swarm_agent.status.tracker import OverviewTracker
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node

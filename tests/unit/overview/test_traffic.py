@@ -11,8 +11,8 @@ import pytest
 from swarm_agent.model.routing.traffic import STEPS, TrafficHistory
 from swarm_agent.node import router_metrics
 from swarm_agent.node.traffic import TrafficSamples
-from swarm_agent.overview.traffic import charts
 from swarm_agent.router.statistics import BOUNDS, Traffic
+from swarm_agent.status.traffic import charts
 from tests.prometheus import promtool, samples
 
 

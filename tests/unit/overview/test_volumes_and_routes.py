@@ -18,9 +18,9 @@ from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED
 from swarm_agent.model.volume.volume_messages import Found, MoveProgress
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node import cluster_metrics
-from swarm_agent.overview.schema import BackupRow, MoveRow
-from swarm_agent.overview.service_page import service_page
-from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.status.schema import BackupRow, MoveRow
+from swarm_agent.status.service_page import service_page
+from swarm_agent.status.tracker import OverviewTracker
 from swarm_cli.cluster.screen import plain
 from tests.memory_store import memory_store
 from tests.prometheus import samples

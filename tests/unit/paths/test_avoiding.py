@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from swarm_agent.dns.zones import Directory, build
+from swarm_agent.dataplane.dns.zones import Directory, build
 from swarm_agent.model.network.rows import PortRow
 from swarm_agent.model.objects import Node
 from swarm_agent.model.routing.route_messages import HttpRoute, RouteTable

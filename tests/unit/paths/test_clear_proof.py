@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
+from swarm_agent.dataplane.probes.clear_proof import ClearProof
+from swarm_agent.dataplane.probes.rows import PathRow
+from swarm_agent.dataplane.probes.targets import targets
 from swarm_agent.model.report.encryption_stages import EncryptionStage
 from swarm_agent.network.plan.plan import plan
-from swarm_agent.paths.clear_proof import ClearProof
-from swarm_agent.paths.rows import PathRow
-from swarm_agent.paths.targets import targets
 
 from .test_targets import FACTS, MESH, ROWS, cluster
 

@@ -6,6 +6,10 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from swarm_agent.dataplane.probes.findings import BrokenPath, fault_of, unreached
+from swarm_agent.dataplane.probes.rows import PathCause, PathKind, PathRow, decode_row
+from swarm_agent.dataplane.probes.targets import MODEST, targets
+from swarm_agent.dataplane.probes.watch import PathKey
 from swarm_agent.model.host.checks import meaning_of, worded
 from swarm_agent.model.network.mtu import MTU_OPTION
 from swarm_agent.model.network.rows import AddressRow, EndpointRow
@@ -13,10 +17,6 @@ from swarm_agent.model.specs import Driver
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.probes import beside_mesh
 from swarm_agent.network.plan.tables import HostFacts, NetworkTables, own_peer_rows
-from swarm_agent.paths.findings import BrokenPath, fault_of, unreached
-from swarm_agent.paths.rows import PathCause, PathKind, PathRow, decode_row
-from swarm_agent.paths.targets import MODEST, targets
-from swarm_agent.paths.watch import PathKey
 from tests.support.network_bed import make_network
 
 KEYS = [base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2)]

@@ -23,13 +23,13 @@ from swarm_agent.api.frontdoor import FrontDoor
 from swarm_agent.backups import repository, state_files
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.restic import Restic
-from swarm_agent.engine import connect
+from swarm_agent.backups.scratch.reads import HostReads
+from swarm_agent.backups.scratch.starts import ProofTools
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import Access
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import ManagerStatus, Node
-from swarm_agent.proofs.reads import HostReads
-from swarm_agent.proofs.starts import ProofTools
+from swarm_agent.system.engine import connect
 from swarm_agent.worker.files import FileStore
 from swarm_cli import swarmctl
 from swarm_client.api.client import Client

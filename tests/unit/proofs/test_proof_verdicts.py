@@ -2,10 +2,10 @@
 
 import pytest
 
+from swarm_agent.backups.scratch.verdicts import FileChanges, Reach, StartResult, judge, without_control
 from swarm_agent.model.backup.proof_messages import ServiceTrial
 from swarm_agent.model.backup.proofs import ProofVerdict
 from swarm_agent.model.objects import Node, Task
-from swarm_agent.proofs.verdicts import FileChanges, Reach, StartResult, judge, without_control
 
 PASSED, UNCHECKED = StartResult(Reach.PASSED), StartResult(Reach.RUNS)
 UNHEALTHY, ENDED = StartResult(Reach.RUNS, fault="unhealthy"), StartResult(Reach.ENDED, fault="ended")

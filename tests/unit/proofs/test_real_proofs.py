@@ -10,12 +10,12 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.backups.scratch import headroom, starts
+from swarm_agent.backups.scratch.host import HostProofs
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.backup.proofs import ProofPhase
 from swarm_agent.model.objects import ContainerStatus, Service, TaskStatus
 from swarm_agent.model.states import TaskState
-from swarm_agent.proofs import headroom, starts
-from swarm_agent.proofs.host import HostProofs
 from swarm_agent.worker.engine_calls import Engine
 from tests.support import postgres, private_engine, quick_restic
 from tests.support.backup_hosts import BackupCluster

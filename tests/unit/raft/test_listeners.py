@@ -2,7 +2,7 @@
 
 import re
 
-from swarm_agent.background import Listeners
+from swarm_agent.system.background import Listeners
 
 
 def test_a_removed_listener_is_not_notified():

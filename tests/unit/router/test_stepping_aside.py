@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarm_agent.paths.rows import RouterHealth
+from swarm_agent.dataplane.probes.rows import RouterHealth
 from swarm_agent.router.stepping_aside import PATIENCE, Comparison, RouterDecision
 
 ADDRESS = "192.0.2.10"

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from swarm_agent.engine import EngineRefusal
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.volumes.engine_volumes import HOLDER_LABEL, EngineVolumes
 from swarm_agent.volumes.holder import HolderContainer, sleeper
 from swarm_agent.worker.container_config import NODE_ID_LABEL, TASK_ID_LABEL

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.engine import EngineGone, EngineRefusal
+from swarm_agent.system.engine import EngineGone, EngineRefusal
 from swarm_agent.worker import engine_calls as api
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 

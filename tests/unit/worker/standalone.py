@@ -6,10 +6,10 @@ import contextlib
 from collections.abc import Callable
 from typing import Any
 
-from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.images.references import ImageInfo, find, name_for
 from swarm_agent.model.image.images import ImageOffer
 from swarm_agent.model.objects import Task
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.worker import Worker
 

@@ -10,10 +10,10 @@ from typing import Any, cast
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.engine import EngineGone, EngineRefusal
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.image.images import ImageOffer
 from swarm_agent.model.transfers import Ticket
+from swarm_agent.system.engine import EngineGone, EngineRefusal
 from swarm_agent.worker import pull, pull_watch
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.pull import FORGET_SECONDS, Puller, unreachable

@@ -16,13 +16,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.network.rows import EndpointRow
 from swarm_agent.model.objects import Endpoint, Network, NetworkAttachment, Secret, Task, TaskStatus
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import ContainerSpec, FileTarget, SecretReference, SecretSpec, TaskSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.worker.container_config import NODE_ID_LABEL, TASK_ID_LABEL
 from swarm_agent.worker.worker import Worker
 from tests.support.waiting import until

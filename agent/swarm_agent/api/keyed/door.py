@@ -25,13 +25,13 @@ from swarm_agent.api.http1 import ProtocolError, RequestHead
 from swarm_agent.api.message import Request, Response, Stream, Upgrade, failure, parse_query
 from swarm_agent.api.serving import SocketServer, status_of
 from swarm_agent.api.versions import ApiVersion, check_version, split_version
-from swarm_agent.background import end
-from swarm_agent.engine import hung_up
 from swarm_agent.model import limits, times
 from swarm_agent.model.errors import ClusterError, Unavailable
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.view import View
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import hung_up
 
 from .admission import KeyRefused, admit, confirm
 from .execs import KeyExecs

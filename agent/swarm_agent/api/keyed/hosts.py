@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.message import Upgrade
-from swarm_agent.engine import ANSWER_SECONDS, gone, refusal
+from swarm_agent.system.engine import ANSWER_SECONDS, gone, refusal
 
 from .context import KeyedContext
 

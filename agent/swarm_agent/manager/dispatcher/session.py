@@ -21,7 +21,6 @@ from typing import Any, Protocol
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent import background
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.model.errors import reason_of
@@ -47,6 +46,7 @@ from swarm_agent.model.session import (
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
+from swarm_agent.system import background
 
 from . import reported
 from .assignments import Outbox

@@ -13,10 +13,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, ClassVar
 
-from swarm_agent.background import end, is_set_within
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
+from swarm_agent.system.background import end, is_set_within
 
 log = logging.getLogger(__name__)
 

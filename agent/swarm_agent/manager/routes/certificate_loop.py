@@ -18,7 +18,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.background import end
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_labels import is_referenced
 from swarm_agent.manager.control.routes import claimants, routed
@@ -38,6 +37,7 @@ from swarm_agent.pki.authority import Authority, new_key
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, Reader
+from swarm_agent.system.background import end
 
 from . import schedule
 from .dns_proofs import DnsProofs

@@ -14,7 +14,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from swarm_agent.helper_process import HelperFailed, run_helper
 from swarm_agent.manager.control.routes import claimants
 from swarm_agent.manager.control.site_certificates import dns_options, settings_of
 from swarm_agent.model.routing.certificates import Certificate, DnsProof
@@ -24,6 +23,7 @@ from swarm_agent.model.times import SECOND
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_agent.system.helper_process import HelperFailed, run_helper
 
 from .records import issuers_of
 from .refusal import Refusal

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Sequence
 from pathlib import Path
 
-from swarm_agent.helper_process import HelperFailed, run_helper
+from swarm_agent.system.helper_process import HelperFailed, run_helper
 
 log = logging.getLogger(__name__)
 

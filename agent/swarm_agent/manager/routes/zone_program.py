@@ -1,4 +1,4 @@
-"""A program that reads names' addresses from their authoritative DNS servers, past every cache (helper_process.py).
+"""A program that asks authoritative DNS servers for addresses, past every cache (system/helper_process.py).
 
 It follows the delegations from the top-level domain down, because a cache may also hold a domain's former servers. The
 resolver only finds that domain's servers, and the addresses that a delegation leaves out.

@@ -1,7 +1,7 @@
 """The checks that each host runs on what it depends on: their report, and what a fault means for the cluster. Pure.
 
 A host reports its faults (node/checks/), the leader stores them in the node (manager/dispatcher/faults.py), and each
-manager shows them as problems (overview/faults.py). A new check needs one row in `MEANINGS`.
+manager shows them as problems (status/faults.py). A new check needs one row in `MEANINGS`.
 """
 
 from __future__ import annotations

@@ -15,8 +15,8 @@ import socket
 import struct
 from collections.abc import Callable
 
-from swarm_agent.netlink import NESTED, Attributes, Fields, Message, NetfilterSocket, attributes, ip_bytes, pack
 from swarm_agent.network.plan.state import RepliesFrom, Selection
+from swarm_agent.system.netlink import NESTED, Attributes, Fields, Message, NetfilterSocket, attributes, ip_bytes, pack
 
 _GET, _DELETE = (1 << 8) | 1, (1 << 8) | 2  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET and _DELETE
 _TUPLE_ORIG, _TUPLE_REPLY, _ID, _ZONE, _FILTER = 1, 2, 12, 18, 25

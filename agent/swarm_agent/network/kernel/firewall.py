@@ -11,10 +11,10 @@ import subprocess
 from contextlib import suppress
 from functools import cache
 
-from swarm_agent.netlink import Attributes, NetfilterSocket
 from swarm_agent.network.plan.diff import Restore
 from swarm_agent.network.plan.names import CHAIN_PREFIX
 from swarm_agent.network.plan.state import IPV6, Chain, ChainKey, Jump, KernelState
+from swarm_agent.system.netlink import Attributes, NetfilterSocket
 
 from .xtables import Printed, is_first, ours, parse_save, restore_text
 

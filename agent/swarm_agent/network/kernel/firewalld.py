@@ -16,8 +16,8 @@ import subprocess
 import time
 from collections.abc import Set
 
-from swarm_agent.netlink import NetfilterSocket, pack
 from swarm_agent.network.plan.names import MESH_LINK, WIREGUARD_LINK
+from swarm_agent.system.netlink import NetfilterSocket, pack
 
 from .firewall import generation
 

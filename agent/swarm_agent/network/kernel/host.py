@@ -15,10 +15,10 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.plan.diff import Operation, Remove, Restore, Set, is_damaged, kernel_operations
 from swarm_agent.network.plan.names import MESH_LINK
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
+from swarm_agent.system.netlink import NetlinkSocket
 
 from . import ipvs, links, mtu, rtnetlink, wireguard
 from .firewall import Firewall

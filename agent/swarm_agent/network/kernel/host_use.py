@@ -10,10 +10,10 @@ import struct
 from collections.abc import Iterator, Mapping
 from itertools import islice
 
-from swarm_agent import resolvers
 from swarm_agent.model.report.host_use import ADDRESS, GATEWAY, RESOLVER, ROUTE, HostUse, valid
-from swarm_agent.netlink import Attributes, NetlinkSocket
 from swarm_agent.network.plan.names import BRIDGE_PREFIX, MESH_LINK, VXLAN_PREFIX, WIREGUARD_LINK, is_our_table
+from swarm_agent.system import resolvers
+from swarm_agent.system.netlink import Attributes, NetlinkSocket
 
 from . import links
 

@@ -11,10 +11,10 @@ import subprocess
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 
-from swarm_agent.netlink import Fields, GenericSocket, ip_bytes
 from swarm_agent.network.plan.diff import Change, Remove, Set
 from swarm_agent.network.plan.names import BALANCED_MASK, KIND_MASK, PUBLISHED_BIT, VIP_BIT
 from swarm_agent.network.plan.state import Destination, KernelState, Timeouts
+from swarm_agent.system.netlink import Fields, GenericSocket, ip_bytes
 
 from .firewall import refusal
 

@@ -14,10 +14,10 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from swarm_agent import netlink
-from swarm_agent.netlink import Attributes, Fields, NetlinkSocket, ip_bytes, mac_bytes, pack
 from swarm_agent.network.plan.names import BRIDGE_PREFIX, MESH_LINK, VXLAN_PREFIX, WIREGUARD_LINK
 from swarm_agent.network.plan.state import Bridge, KernelState, Vxlan, WireGuard
+from swarm_agent.system import netlink
+from swarm_agent.system.netlink import Attributes, Fields, NetlinkSocket, ip_bytes, mac_bytes, pack
 
 ALREADY_GONE = (errno.ENOENT, errno.ESRCH, errno.ENODEV, errno.EADDRNOTAVAIL)
 _NEW_LINK, _DEL_LINK, _GET_LINK, _SET_LINK = 16, 17, 18, 19

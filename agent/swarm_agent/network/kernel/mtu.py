@@ -13,7 +13,7 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 
-from swarm_agent.netlink import Attributes, NetlinkSocket, pack, socket_inside
+from swarm_agent.system.netlink import Attributes, NetlinkSocket, pack, socket_inside
 
 from . import links
 

@@ -12,11 +12,11 @@ import struct
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
-from swarm_agent import netlink
-from swarm_agent.netlink import Attributes, Fields, Message, NetlinkSocket, ip_bytes, mac_bytes, pack
 from swarm_agent.network.plan.diff import Change, Remove, Set
 from swarm_agent.network.plan.names import LOCAL, SKIP_TABLE, UNREACHABLE, is_our_table
 from swarm_agent.network.plan.state import KernelState, Rule
+from swarm_agent.system import netlink
+from swarm_agent.system.netlink import Attributes, Fields, Message, NetlinkSocket, ip_bytes, mac_bytes, pack
 
 from .links import Link, addresses, get_link, index_of
 

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from swarm_agent.model.report.host_use import HostUse
-from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.plan.names import BRIDGE_PREFIX
 from swarm_agent.network.plan.routing import first_priority
 from swarm_agent.network.plan.tables import HostFacts
+from swarm_agent.system.netlink import NetlinkSocket
 
 from . import host_use, rtnetlink
 from .firewalld import Firewalld

@@ -14,8 +14,8 @@ import socket
 import struct
 from collections.abc import Collection
 
-from swarm_agent.netlink import Attributes, split
 from swarm_agent.network.plan.names import is_our_table
+from swarm_agent.system.netlink import Attributes, split
 
 _GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100  # links, neighbours, IPv4 addresses, routes, rules; IPv6 addresses
 _OF_LINKS = (16, 17, 21)  # link new or changed, link gone, address gone

@@ -24,11 +24,11 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from swarm_agent.netlink import Fields, GenericSocket, NetlinkSocket, ip_bytes
 from swarm_agent.network.plan.diff import Change, Remove
 from swarm_agent.network.plan.names import WIREGUARD_LINK
 from swarm_agent.network.plan.state import KernelState, WireGuard
 from swarm_agent.pki.files import write_private
+from swarm_agent.system.netlink import Fields, GenericSocket, NetlinkSocket, ip_bytes
 
 from . import links, wireguard_go
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarm_agent.engine import IS_IT_RUNNING, EngineError, EngineHttp
 from swarm_agent.model.host.checks import ENGINE
 from swarm_agent.model.objects import Fault
+from swarm_agent.system.engine import IS_IT_RUNNING, EngineError, EngineHttp
 
 HUNG = Fault(check=ENGINE, detail="a request to the engine timed out")
 

@@ -11,10 +11,10 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.model.host.checks import FIREWALL
 from swarm_agent.model.objects import Fault
 from swarm_agent.network.kernel.firewall import generation
+from swarm_agent.system.engine import EngineError, EngineHttp
 
 ENTRIES = (("nat", "PREROUTING"), ("filter", "FORWARD"))
 """The chains from which each supported engine jumps to its own."""

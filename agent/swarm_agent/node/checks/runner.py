@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from swarm_agent.background import Listeners, end
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.host.checks import CheckReport, bounded
 from swarm_agent.model.objects import Fault
+from swarm_agent.system.background import Listeners, end
 
 from .verdict import CLEAR, CONFIRM, CheckVerdict
 

@@ -41,9 +41,10 @@ from .log_limit import LogLimit
 from .merged_folders import MergedFolders
 from .observe import ENGINE_LOST, STOPPED, ContainerPhase, describe
 from .pull import Puller
-from .runner import PendingWork, Runner, RunnerContext, TaskNetworks
+from .runner import PendingWork, Runner
 from .samples import DATA_ROOT
 from .statefile import StateFile
+from .tracked_task import RunnerContext, TaskNetworks, TrackedTask
 
 log = logging.getLogger(__name__)
 
@@ -110,7 +111,7 @@ class Worker:
         self._runners: dict[str, Runner] = {}
         # Containers with our labels that no assigned task claims (task id → container id), until a complete assignment.
         self._strays: dict[str, str] = {}
-        self._dirty: dict[str, Runner] = {}
+        self._dirty: dict[str, TrackedTask] = {}
         self._signalled: dict[str, float] = {}  # task id → when its container was last sent a signal to stop
         own = Platform(architecture=platform.machine(), os=platform.system().lower())
         self._described = NodeDescription(hostname=self.hostname, platform=own)  # until the engine answers
@@ -293,7 +294,7 @@ class Worker:
                         await runner.notice_writes()
             spent = min(time.monotonic() - began, WRITES_SECONDS)
 
-    def _changed(self, runner: Runner) -> None:
+    def _changed(self, runner: TrackedTask) -> None:
         if not self._dirty:
             asyncio.get_running_loop().call_soon(self._flush)
         self._dirty[runner.task.id] = runner

@@ -1,0 +1,90 @@
+"""Gives a started task its traffic, once its server listens."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+
+import msgspec
+
+from swarm_agent.model import times
+from swarm_agent.model.network.rows import EndpointRow, listeners_of, web_ports
+from swarm_agent.model.objects import Task
+from swarm_agent.model.service.extensions import START_WITHIN, start_within
+from swarm_agent.model.states import TaskState
+
+from .observe import ContainerView, HealthState, default_gateway, endpoint_row
+from .routed_ports import closed_port, open_choice
+from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, until_listening
+from .stopping import stop_container
+from .tracked_task import TrackedTask
+
+log = logging.getLogger(__name__)
+
+START_SECONDS = 180.0  # for an update's task to open its routed ports, unless its label START_WITHIN says otherwise
+
+
+def read_start_seconds(task: Task) -> float:
+    return start_within(task.service_labels) / times.SECOND or START_SECONDS
+
+
+async def activate_task(tracked: TrackedTask, view: ContainerView) -> None:
+    """Enable traffic as soon as the server listens. Outside an update, a passed healthcheck proves that it does."""
+    gateway = await asyncio.to_thread(_gateway, view.pid) if len(tracked.task.networks_attachments) > 1 else ""
+    row = endpoint_row(tracked.task, view, active=True, gateway=gateway)
+    if row.addresses and tracked.status.state is TaskState.STARTING:
+        on_trial = tracked.task.on_trial and bool(listeners_of(row))
+        if on_trial or (web_ports(row) and view.health is HealthState.NONE):
+            fault = open_choice(row) or await _until_routable(tracked, view, row)
+        else:
+            is_proven = view.health is not HealthState.NONE and not tracked.task.update
+            fault = "" if is_proven else await _until_listening(tracked, view, row)
+        if fault and on_trial:
+            tracked.unhealthy = True
+            await stop_container(tracked, view)
+            tracked.fail(fault)
+            return
+        if fault:
+            log.info("task %s (%s): %s; sending traffic anyway", tracked.task.id, tracked.task.name, fault)
+    await tracked.host.networks.activate(row)
+    tracked.row = row
+
+
+async def _until_listening(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> str:
+    """Wait for a published or exposed port. Returns "", or what is wrong."""
+    published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
+    wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
+    if not wanted:
+        return ""
+    listens = await tracked.interruptible(
+        until_listening(view.pid, wanted, timeout), still=lambda: tracked.view == view
+    )
+    return "" if listens else "does not listen on its port yet"
+
+
+async def _until_routable(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> str:
+    """Wait for the routed ports. Returns "", or what is wrong."""
+    tracked.awaited_since = min(tracked.awaited_since, time.monotonic())
+    allowed = read_start_seconds(tracked.task)
+    while True:
+        left = tracked.awaited_since + (allowed if tracked.task.on_trial else ROUTED_TIMEOUT) - time.monotonic()
+        check = closed_port(tracked.task, row, view.pid, min(left, LISTEN_TIMEOUT))
+        if not (fault := await tracked.interruptible(check, still=lambda: tracked.view == view)):
+            return ""
+        if left <= LISTEN_TIMEOUT:
+            advice = f" after {allowed:.0f} s; for a slower start, set {START_WITHIN}"
+            return fault + advice if tracked.task.on_trial else fault
+        tracked.report_wait(fault)
+        if tracked.row is None or not tracked.row.early:  # it may need its peers, or its own name, before it listens
+            tracked.row = msgspec.structs.replace(row, active=False, early=True)
+            await tracked.host.networks.activate(tracked.row)
+
+
+def _gateway(pid: int) -> str:
+    """The gateway of a process's default route, or "" when it has none or is gone."""
+    try:
+        with open(f"/proc/{pid}/net/route") as routes:
+            return default_gateway(routes.read())
+    except OSError:
+        return ""

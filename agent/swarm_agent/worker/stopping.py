@@ -1,0 +1,78 @@
+"""Stops a task without losing requests, and removes its container and files."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import time
+
+import msgspec
+
+from swarm_agent.model.network.rows import web_ports
+from swarm_agent.model.volume.project_folders import folder_images
+from swarm_agent.system.engine import EngineRefusal
+
+from . import container_config
+from .ending import KILLED
+from .observe import ContainerPhase, ContainerView
+from .sockets import until_drained
+from .tracked_task import TrackedTask
+
+log = logging.getLogger(__name__)
+
+RETRY_SECONDS = 1.0  # between retries of a stop or removal that the engine refused
+ALL_PORTS = range(1 << 16)
+
+
+async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
+    """Disable traffic, drain open requests, then stop the container. All of it fits in the stop grace period:
+    draining gets up to half, the container gets the rest."""
+    grace = container_config.stop_grace_seconds(tracked.task.spec.container_spec)
+    if tracked.host.longest_grace is not None:
+        grace = min(grace, tracked.host.longest_grace)
+    if tracked.row is not None and (tracked.row.active or tracked.row.early):
+        await tracked.host.networks.deactivate(tracked.task.id)
+        tracked.row = msgspec.structs.replace(tracked.row, active=False, early=False)
+        runs = tracked.view is not None and tracked.view.life is ContainerPhase.RUNNING  # it may have ended meanwhile
+        if tracked.row.addresses and runs and not tracked.unhealthy:
+            began = time.monotonic()
+            routed = web_ports(tracked.row) or (ALL_PORTS if tracked.task.was_routed else ())
+            tracked.was_undrained = not await until_drained(view.pid, grace / 2, routed) and grace > 0
+            grace = max(grace // 2, math.ceil(grace - (time.monotonic() - began)))
+    signalled = time.monotonic()
+    try:
+        await tracked.host.engine.stop(view.id, grace)
+    except EngineRefusal as error:
+        if error.status != 404:
+            log.warning("task %s: stop of container %s failed: %s", tracked.task.id, view.id[:12], error)
+            await tracked.require_engine(error)
+            await asyncio.sleep(RETRY_SECONDS)
+    is_overdue = time.monotonic() - signalled >= grace
+    await tracked.inspect()
+    tracked.was_killed = is_overdue and tracked.view is not None and tracked.view.exit_code == KILLED
+
+
+async def withdraw_row(tracked: TrackedTask) -> None:
+    tracked.row = None
+    await tracked.host.networks.withdraw(tracked.task.id)
+
+
+async def remove_task(tracked: TrackedTask) -> None:
+    while tracked.view is not None:
+        try:
+            if tracked.view.life is ContainerPhase.RUNNING:
+                await stop_container(tracked, tracked.view)
+            if tracked.view is not None:
+                await tracked.host.engine.remove(tracked.view.id)
+            tracked.view = None
+        except EngineRefusal as error:
+            log.warning("task %s: removal of its container failed: %s", tracked.task.id, error)
+            await tracked.require_engine(error)
+            await asyncio.sleep(RETRY_SECONDS)
+    if tracked.row is not None:
+        await withdraw_row(tracked)
+    if folder_images(tracked.task.spec) or tracked.task.spec.container_spec is None:  # a stray's spec is unknown
+        await tracked.host.contents.remove(tracked.task.id)
+        await tracked.host.contents.release()
+    await asyncio.to_thread(tracked.host.files.remove, tracked.task.id)

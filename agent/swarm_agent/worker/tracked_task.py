@@ -1,0 +1,239 @@
+"""What a host knows about one task: its assignment, its container and its reported status. A runner's steps share it.
+
+Pitfall: inspect responses can arrive out of order, so each request is numbered and an older response never replaces a
+newer one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import math
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Protocol, TypeVar
+
+import msgspec
+
+from swarm_agent.model import times
+from swarm_agent.model.network.rows import EndpointRow
+from swarm_agent.model.objects import Config, Node, ObservedEnd, PortStatus, Secret, Task, TaskStatus
+from swarm_agent.model.service.ends import OF_MEMORY, EndCause
+from swarm_agent.model.service.extensions import follows_compose
+from swarm_agent.model.specs import read_memory_limit
+from swarm_agent.model.states import TaskState
+from swarm_agent.system.background import end
+from swarm_agent.system.engine import EngineRefusal
+from swarm_agent.volumes.local_volumes import LocalVolumes
+
+from . import container_config, firewall_errors, task_state
+from .content import ContentCopies
+from .ending import judge_failure
+from .engine_calls import Container, Engine
+from .files import FileStore
+from .log_limit import LogLimit
+from .memory_kills import MemoryKills
+from .merged_folders import MergedFolders
+from .observe import ContainerPhase, ContainerView, view_of
+from .pull import Puller
+from .task_state import Decision, Step, TaskFacts
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+
+class Interrupted(Exception):
+    """The task is not wanted any more."""
+
+
+class TaskNetworks(Protocol):
+    """The host's side of cluster networks. It also announces to all hosts which tasks here receive traffic."""
+
+    async def attach(self, network_id: str) -> str:
+        """The engine's name of a cluster network, once the host has it. Raises when that takes too long."""
+
+    async def activate(self, row: EndpointRow) -> None:
+        """Publish or replace the row. An inactive row only announces the task's addresses to the other hosts."""
+
+    async def deactivate(self, task_id: str) -> None:
+        """Stop new traffic to the task; existing connections continue. Returns when every live host has applied the
+        change, or after a timeout. Does nothing if there is no row."""
+
+    async def withdraw(self, task_id: str) -> None:
+        """Remove the row after the container exited. Does not wait for other hosts. Does nothing if there is no row."""
+
+
+@dataclass(slots=True)
+class RunnerContext:
+    """The state and dependencies that all runners of a host share."""
+
+    engine: Engine
+    networks: TaskNetworks
+    files: FileStore
+    puller: Puller
+    contents: ContentCopies
+    merged: MergedFolders
+    log_limit: LogLimit
+    hostname: str
+    node: Node
+    resolvers: Callable[[Task], list[str]]
+    inspected: Callable[[Task, Container], Awaitable[None]]
+    changed: Callable[[TrackedTask], None]
+    engine_lost: Callable[[], None]
+    agent_socket: Path | None
+    volumes: LocalVolumes | None
+    is_wanted: Callable[[str], bool]  # whether the task with this id is assigned here and should keep running
+    # Set while the engine is reachable and all containers have been inspected since it connected.
+    up: asyncio.Event = field(default_factory=asyncio.Event)
+    secrets: dict[str, Secret] = field(default_factory=dict)
+    configs: dict[str, Config] = field(default_factory=dict)
+    memory_kills: MemoryKills = field(default_factory=MemoryKills)
+    complete: bool = False  # a manager has sent a complete assignment
+    longest_grace: int | None = None  # seconds; caps each task's grace period while the host leaves the cluster
+    background: set[asyncio.Task[None]] = field(default_factory=set)  # cancelled when the worker stops
+
+
+class TrackedTask:
+    """One task on this host. `status` is the last observed and reported status."""
+
+    def __init__(self, host: RunnerContext, task: Task) -> None:
+        self.host = host
+        self.task = task
+        self.status = task.status
+        self.view: ContainerView | None = None
+        self.row: EndpointRow | None = None  # as last published
+        self.unhealthy = False
+        self.leaving = False
+        self.awaited_since = math.inf  # monotonic; when the wait for its routed ports began
+        self.fetching = False
+        self.was_killed = self.was_undrained = False  # see ObservedEnd
+        self.woken = asyncio.Event()
+        self._sequence = itertools.count(1)
+        self._view_number = 0  # the sequence number of the inspection that `view` comes from
+
+    def assign(self, task: Task) -> None:
+        """Store a manager's current version of the task. Its state may be ahead of ours (rejected or orphaned)."""
+        self.task = task
+        if task.status.state.rank > self.status.state.rank:
+            self.status = task.status
+        self.wake()
+
+    def leave(self) -> None:
+        """Stop the task and remove its container and files, because the cluster no longer has it."""
+        self.leaving = True
+        self.wake()
+
+    def wake(self) -> None:
+        self.woken.set()
+
+    def expects(self, action: str) -> bool:
+        """Whether the runner causes this event itself, and inspects the container afterwards."""
+        return self.unwanted if action == "die" else action == "start" and self.status.state is TaskState.STARTING
+
+    def set_view(self, view: ContainerView | None) -> None:
+        """Record the container's state, overriding all earlier and pending inspections."""
+        self._view_number = next(self._sequence)
+        self.view = view
+        self.wake()
+
+    async def inspect(self, container_id: str | None = None, *, exit_cause: str = "") -> None:
+        """Inspect the container and update `view`. `exit_cause` is the external cause of its exit, if it has exited."""
+        known = container_id or (self.view.id if self.view else None)
+        if known is None:
+            return
+        number = next(self._sequence)
+        try:
+            container = await self.host.engine.inspect(known)
+            await self.host.inspected(self.task, container)
+            view: ContainerView | None = view_of(container)
+        except EngineRefusal as error:
+            if error.status != 404:
+                raise
+            view = None
+        if number <= self._view_number:
+            return
+        self._view_number = number
+        if view is not None and view.life is ContainerPhase.ENDED:
+            known_cause = self.view.exit_cause if self.view is not None else ""
+            view = replace(view, exit_cause=known_cause or exit_cause)
+        self.view = view
+        self.wake()
+
+    @property
+    def unwanted(self) -> bool:
+        return self.leaving or self.task.desired_state.rank >= TaskState.SHUTDOWN.rank
+
+    def facts(self) -> TaskFacts:
+        return TaskFacts(
+            state=self.status.state,
+            desired=self.task.desired_state,
+            container=self.view,
+            networked=container_config.attaches(self.task),
+            announced=self.row is not None,
+            active=self.row is not None and self.row.active,
+            unhealthy=self.unhealthy,
+            opens_early=follows_compose(self.task.service_labels) and not (self.row is not None and self.row.early),
+        )
+
+    def report(self, decision: Decision, written: Sequence[str] = ()) -> None:
+        status = TaskStatus(timestamp=times.now(), state=decision.state, message=decision.message, err=decision.err)
+        if decision.state.rank >= TaskState.STARTING.rank:
+            status = msgspec.structs.replace(
+                status,
+                container_status=self.view.status() if self.view else self.status.container_status,
+                port_status=PortStatus(ports=list(self.view.ports) if self.view else []),
+                written=list(written),
+                end=self._observe_end(decision),
+            )
+        self.status = status
+        if decision.state.rank >= TaskState.RUNNING.rank:
+            log.info("task %s (%s): %s %s", self.task.id, self.task.name, decision.state, decision.err)
+        self.host.changed(self)
+
+    def report_wait(self, reason: str) -> None:
+        if self.status.err != (text := f"Waiting: {reason}"):
+            self.report(Decision(Step.REPORT, self.status.state, self.status.message, text))
+
+    def _observe_end(self, decision: Decision) -> ObservedEnd | None:
+        """Return what the reported state and error do not tell about the task's end."""
+        if decision.state is TaskState.SHUTDOWN and (self.was_killed or self.was_undrained):
+            return ObservedEnd(killed=self.was_killed, undrained=self.was_undrained)
+        is_flagged = self.view is not None and self.view.oom_killed
+        if decision.state is not TaskState.FAILED:
+            return ObservedEnd(lost_process=True) if is_flagged else None
+        kills, has_limit = self.host.memory_kills, read_memory_limit(self.task.spec) > 0
+        cause = judge_failure(self.facts(), decision.err, kills.count_recent(), has_limit=has_limit)
+        if cause is EndCause.HOST_MEMORY:
+            kills.note_shortage()
+        return ObservedEnd(cause=cause.value, lost_process=is_flagged and cause not in OF_MEMORY)
+
+    def fail(self, error: str) -> None:
+        if (told := firewall_errors.explained(error, self.host.hostname)) != error:
+            log.warning("task %s (%s): %s", self.task.id, self.task.name, error)
+        self.report(task_state.failed(self.status.state, told))
+
+    async def interruptible(self, work: Coroutine[Any, Any, T], still: Callable[[], bool] = lambda: True) -> T:
+        """Await `work`. Cancel it as soon as the task is no longer wanted or `still()` returns false."""
+        doing = asyncio.create_task(work)
+        try:
+            while True:
+                waiting = asyncio.create_task(self.woken.wait())
+                try:
+                    await asyncio.wait({doing, waiting}, return_when=asyncio.FIRST_COMPLETED)
+                finally:
+                    waiting.cancel()
+                if doing.done():
+                    return doing.result()
+                if self.unwanted or not still():
+                    raise Interrupted
+                self.woken.clear()
+        finally:
+            await end(doing)
+
+    async def require_engine(self, error: EngineRefusal) -> None:
+        """Raise `EngineGone` if the engine no longer responds. An engine that shuts down returns arbitrary errors."""
+        if error.status >= 500:
+            await self.host.engine.ping()

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from ..api.answers import Json
 from ..resources.blobs import Wanted
+from ..rules.findings import Finding
 from ..rules.words import join_names
 from .desired import ProjectFolder
 
@@ -128,6 +129,7 @@ class Plan:
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
+    findings: list[Finding] = field(default_factory=list)
     lost_variables: set[str] = field(default_factory=set)  # those that the refusals already name
     confidential: dict[str, str] = field(default_factory=dict, repr=False)  # stored values to keep out of quoted logs
 

@@ -1,0 +1,139 @@
+"""A check returns *findings*, and `Consent` alone decides which of them stop a command. No I/O.
+
+To add a guard, define its `Kind` beside a check, and yield a `Finding`. The option --allow, the terminal's question,
+the JSON, the history and docs/reference/findings.md follow from that. A plan is made as if all were allowed.
+"""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+KINDS: dict[str, Kind] = {}
+"""The kinds of the checks that have been imported, by name."""
+
+
+class Severity(enum.Enum):
+    ERROR = "error"  # nothing can allow it
+    CONSENT = "consent"
+    WARNING = "warning"
+    NOTE = "note"
+
+
+@dataclass(frozen=True)
+class Kind:
+    """Users' scripts have the `name`, so it never changes. `subject` and `meaning` are for the manual.
+
+    `flag` is a released option that allows all findings of the kind. A new kind gets none."""
+
+    name: str
+    severity: Severity
+    subject: str
+    meaning: str
+    flag: str = ""
+
+    def __post_init__(self) -> None:
+        if KINDS.setdefault(self.name, self) != self:
+            raise ValueError(f"two kinds of findings have the name {self.name}")
+
+
+@dataclass(frozen=True)
+class Finding:
+    """`remedy` is whole sentences. A finding that needs consent is kept in the history, so it must quote no secret."""
+
+    kind: Kind
+    subject: str
+    fact: str
+    remedy: str = ""
+    own_severity: Severity | None = None  # if it differs from the kind's
+    is_allowed: bool = False
+
+    @property
+    def severity(self) -> Severity:
+        return self.own_severity or self.kind.severity
+
+    @property
+    def words(self) -> str:
+        """Return the value of --allow that names this finding."""
+        return f"{self.kind.name}:{self.subject}"
+
+    @property
+    def stops(self) -> bool:
+        return self.severity in (Severity.ERROR, Severity.CONSENT) and not self.is_allowed
+
+    def to_warning(self) -> Finding:
+        return replace(self, own_severity=Severity.WARNING)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the form that modules and the Python API give to users."""
+        names = {"kind": self.kind.name, "subject": self.subject, "severity": self.severity.value}
+        return {**names, "fact": self.fact, "remedy": self.remedy, "allowed": self.is_allowed}
+
+    def __str__(self) -> str:
+        if self.is_allowed:
+            return f"allowed {self.words}: {self.fact}"
+        return f"{self.fact.rstrip('.')}. {self.remedy}" if self.remedy else self.fact
+
+
+Ask = Callable[[list[Finding]], bool]
+"""Asks a person about the findings of one kind and subject."""
+
+
+@dataclass
+class Consent:
+    """What the user allows in one run. `waived` collects the facts that it has let through, by KIND:SUBJECT."""
+
+    words: set[str] = field(default_factory=set)
+    flags: frozenset[str] = frozenset()
+    ask: Ask | None = None
+    waived: dict[str, str] = field(default_factory=dict)
+
+    @classmethod
+    def from_options(cls, given: Mapping[str, Any], ask: Ask | None = None) -> Consent:
+        """Read `allow` and the released flags from the options of a verb, a module or a call. Raises ValueError."""
+        names = sorted(name for name, kind in KINDS.items() if kind.severity is Severity.CONSENT)
+        for words in given.get("allow") or ():
+            name, _colon, subject = words.partition(":")
+            if name not in names or not subject:
+                raise ValueError(
+                    f"cannot allow {words!r}: write KIND:SUBJECT, as the refusal prints it. The kinds are "
+                    f"{', '.join(names)}."
+                )
+        return cls(
+            set(given.get("allow") or ()), frozenset(it.flag for it in KINDS.values() if given.get(it.flag)), ask
+        )
+
+    def apply(self, findings: Iterable[Finding]) -> list[Finding]:
+        """Return the findings with the allowed ones marked. It asks only while a yes can lead to a change."""
+        found = list(dict.fromkeys(findings))
+        if self.ask and all(it.severity is not Severity.ERROR for it in found):
+            for words in dict.fromkeys(it.words for it in found if it.stops and not self._covers(it)):
+                if not self.ask([it for it in found if it.stops and it.words == words]):
+                    break
+                self.words.add(words)
+        found = [replace(it, is_allowed=self._covers(it)) for it in found]
+        for words in dict.fromkeys(it.words for it in found if it.is_allowed):
+            self.waived[words] = "; ".join(it.fact for it in found if it.is_allowed and it.words == words)
+        return found
+
+    def _covers(self, finding: Finding) -> bool:
+        return finding.severity is Severity.CONSENT and (finding.words in self.words or finding.kind.flag in self.flags)
+
+    def warn_of_unused(self) -> list[str]:
+        """Return a warning for each consent without a finding. Left in a script, it would cover a later mistake."""
+        return [f"nothing needed the consent {words}" for words in sorted(self.words - self.waived.keys())]
+
+
+def describe_refusal(findings: Iterable[Finding]) -> list[str]:
+    """Return a line for each finding that stops, with the words that allow it. Equal texts share a line."""
+    options: dict[str, list[str]] = {}
+    for finding in (it for it in findings if it.stops):
+        option = [f"--allow {shlex.quote(finding.words)}"] if finding.severity is Severity.CONSENT else []
+        options.setdefault(str(finding), []).extend(option)
+    return [
+        f"{text.rstrip('.')}. If this is intended, add {' '.join(words)} (allow in Ansible)." if words else text
+        for text, words in options.items()
+    ]

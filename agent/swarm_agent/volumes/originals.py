@@ -1,0 +1,62 @@
+"""Opens a folder or a volume that the cluster did not create, for the move of a Compose project.
+
+The agent's sandbox hides /home and /root, and only the engine can mount a driver's volume. So a sleeping container
+mounts the *original*, and the agent looks through that container's root.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+from swarm_agent.model.service.container_labels import COPY
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, refusal
+
+from .errors import VolumeError
+from .holder import EMPTY_TAR, sleeper
+
+_TARGET = "/original"
+
+
+@contextlib.asynccontextmanager
+async def open_original(engine: EngineHttp, source: str, *, writable: bool = False) -> AsyncIterator[Path]:
+    """Yield the folder of `source`, which is an absolute path or a volume's name. Raises EngineError, VolumeError."""
+    mount: dict[str, Any] = {"Type": "bind", "Source": source, "Target": _TARGET, "ReadOnly": not writable}
+    if not source.startswith("/"):
+        await engine.ask("GET", f"/volumes/{source}")  # the engine would create an empty one
+        mount |= {"Type": "volume", "VolumeOptions": {"NoCopy": True}}
+    name = f"{COPY}original-{hashlib.sha256(source.encode()).hexdigest()[:16]}"
+    body = sleeper(name, {}, [])
+    body["HostConfig"]["Mounts"].append(mount)  # AutoRemove could delete an anonymous original
+    await _remove_viewer(engine, name, name)  # an interrupted attempt may have left it
+    async with engine.open("POST", "/images/create", {"fromSrc": "-", "repo": name}, EMPTY_TAR) as reply:
+        answer = await reply.read()
+    if reply.status >= 400:
+        raise refusal(reply.status, answer)
+    container = name
+    try:
+        await engine.ask("POST", "/containers/create", {"name": name}, body)
+        await engine.ask("POST", f"/containers/{name}/start")
+        viewer = await engine.get(dict[str, Any], f"/containers/{name}/json")
+        container = viewer["Id"]  # a later attempt may take the name
+        folder = Path(f"/proc/{viewer['State']['Pid']}/root{_TARGET}")
+        _require_folder(folder, source)
+        yield folder
+        _require_folder(folder, source)
+    finally:
+        await _remove_viewer(engine, container, name)
+
+
+def _require_folder(folder: Path, source: str) -> None:
+    if not folder.is_dir():
+        raise VolumeError(f"{source} is not a folder, or the container that shows it to the agent has ended")
+
+
+async def _remove_viewer(engine: EngineHttp, container: str, image: str) -> None:
+    with contextlib.suppress(EngineRefusal):
+        await engine.ask("DELETE", f"/containers/{container}", {"force": "1"})
+    with contextlib.suppress(EngineRefusal):
+        await engine.ask("DELETE", f"/images/{image}")

@@ -1,6 +1,7 @@
 ---
 # Forms one cluster from the hosts in the groups managers and workers. `--check --diff` shows what it would change.
-# `--skip-tags cluster` installs the agents but does not form the cluster. `--tags preflight` only checks the hosts.
+# `--skip-tags cluster` installs the agents but does not form the cluster, so it also works on a live Docker Swarm.
+# `--tags preflight` only checks the hosts.
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
 
@@ -17,6 +18,8 @@
       preflight_leaves_address: >-
         {{ ansible_run_tags | intersect(['all', 'cluster', 'paths']) | length > 0
            and ansible_skip_tags | intersect(['cluster', 'paths']) | length == 0 }}
+      preflight_install_only: >-
+        {{ 'cluster' in ansible_skip_tags or ansible_run_tags | difference(['engine', 'agent']) | length == 0 }}
       tags: [always, preflight]
     - role: paths
       tags: [cluster, paths]

@@ -44,6 +44,16 @@ def new(name: str, router: bool, address: str | None = None, firewall: bool = Tr
     return _NEW.format(name=name, address=line, firewall=closed, router=str(router).lower())
 
 
+def without_routers(text: str) -> str:
+    """Turn swarm_router off where `new` has turned it on. Raises ValueError."""
+    for _all, group in _entries(_parse(text), "all"):
+        for _vars, variables in _entries(group, "vars"):
+            for key, value in _entries(variables, "swarm_router"):
+                if text[key.end_mark.index : value.end_mark.index] == ": true":
+                    return text[: value.start_mark.index] + "false" + text[value.end_mark.index :]
+    raise ValueError("the group all does not have `swarm_router: true`")
+
+
 def with_host(text: str, group: str, name: str, variables: Mapping[str, str | int | bool]) -> str:
     """Add a host to the end of a group. Raises ValueError."""
     text = text if text.endswith("\n") else f"{text}\n"

@@ -7,6 +7,7 @@ trace, and after any later failure the same command finds its servers there and 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import os
 import re
@@ -175,6 +176,10 @@ def same_servers(operation: Operation, typed: list[Server], with_roles: bool, no
     advice = f"in {operation.cluster.inventory}, then run: swarm init --cluster {name}"
     if with_roles and [server and server.group for server in found] != [server.group for server in typed]:
         raise ClientError(f"the inventory has other managers. Move hosts between the groups {advice}")
+    if no_router and not operation.cluster.managers:  # the first run has failed, so no site depends on a router
+        with contextlib.suppress(ValueError):
+            clusters.write_file(operation.cluster.inventory, inventory.without_routers(operation.text()))
+            servers = operation.servers()
     if no_router and any(server.is_router for server in servers):
         raise ClientError(f"the inventory has routers. Set swarm_router to false {advice}")
     return servers

@@ -6,6 +6,7 @@
     data_path_address: "{{ swarm_cluster_data_path_address }}"
     alone: "{{ groups['managers'] | default([]) | union(groups['workers'] | default([])) | length == 1 }}"
     address_is_open: "{{ preflight_leaves_address | default(false) }}"
+    install_only: "{{ preflight_install_only | default(false) }}"
     manager: "{{ 'managers' in group_names }}"
     router: "{{ swarm_router }}"
     router_address: "{{ swarm_router_address or '' }}"

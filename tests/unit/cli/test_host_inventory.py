@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from swarm_cli.hosts.inventory import new, with_host, with_successor, without_host
+from swarm_cli.hosts.inventory import new, with_host, with_successor, without_host, without_routers
 from swarm_cli.hosts.server import Server, inventory_name, parse
 
 SAMPLE = (Path(__file__).parents[3] / "inventories" / "three-nodes.yml").read_text()
@@ -118,3 +118,7 @@ def test_a_successor_gets_the_groups_and_settings_but_not_the_addresses() -> Non
 def test_a_successor_of_the_same_name_takes_the_entry(name: str, kept: str) -> None:
     text = with_successor(REPLACED, name, name, {"ansible_host": "new"})
     assert f"    {name}:\n      ansible_host: new\n{kept}" in text and text.count(f"{name}:") == 1
+
+
+def test_a_retry_without_routers_gets_the_inventory_of_a_first_run_without_them() -> None:
+    assert without_routers(new("shop", True)) == new("shop", False)

@@ -232,3 +232,22 @@ def test_such_an_engine_is_not_restarted_if_that_would_stop_containers(host: Hos
     host.info = {"ServerVersion": "29.1.3"}
     told = host.run(options={"live-restore": False})
     assert host.log == ["reload live-restore=false"] and "host-gateway" in str(told["warnings"])
+
+
+@pytest.mark.parametrize("state", ["active", "locked", "pending"])
+def test_an_engine_in_swarm_mode_gets_its_programs_but_no_option_or_restart(host: Host, state: str) -> None:
+    host.engine("docker.io", "28.5.2")
+    host.program("dockerd", "echo 'Docker version 28.5.2, build 1'")  # newer than the running one
+    host.info = {"ServerVersion": "28.5.1", "Swarm": {"LocalNodeState": state}}
+    host.without("apparmor_parser")
+    assert host.run(options={"mtu": 1400})["actions"] == ["installed apparmor"]
+    assert host.run(version="28.5")["failed"]
+    assert all(line.startswith("apt-get") for line in host.log) and not (host.folder / "daemon.json").exists()
+
+
+def test_a_stopped_engine_with_a_swarms_state_does_not_get_live_restore(host: Host) -> None:
+    host.engine("docker.io", "26.1.5")
+    (host.folder / "swarm").mkdir()
+    options = {"data-root": str(host.folder)}
+    host.write(**{"active": "inactive", "swarm/docker-state.json": "{}", "daemon.json": json.dumps(options)})
+    assert host.run()["options"] == options

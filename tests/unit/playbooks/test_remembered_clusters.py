@@ -95,3 +95,10 @@ def test_a_refusal_names_its_cause_and_changes_nothing(swarm: Swarm, line: str, 
 def test_a_mistake_in_the_inventory_is_located(swarm: Swarm) -> None:
     clusters.write_file(clusters.load_cluster("live").inventory, "managers:\n  hosts:\n    one:\n   two:\n")
     assert "inventory.yml:4" in swarm("upgrade", 1)
+
+
+def test_a_failed_init_can_be_repeated_without_routers(swarm: Swarm) -> None:
+    failed = clusters.load_cluster("failed")
+    clusters.write_file(failed.inventory, clusters.load_cluster("live").inventory.read_text())
+    assert "cannot log in" in swarm("init --cluster failed 127.0.0.1:1 --no-router", 1)
+    assert "swarm_router: false" in failed.inventory.read_text()

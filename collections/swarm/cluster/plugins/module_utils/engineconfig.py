@@ -6,7 +6,9 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+from typing import Any
 
 # Options that dockerd reloads on SIGHUP without a restart (see "dockerd --help" and the reload code).
 RELOADABLE = frozenset(
@@ -37,6 +39,16 @@ def overlay(before, options):
     Engine defaults are not added, because a new option may need a restart even if it has the default value.
     """
     return {key: value for key, value in {**before, **NEEDED, **options}.items() if value is not None}
+
+
+def is_in_swarm_mode(info: dict[str, Any], options: dict[str, Any]) -> bool:
+    """Return whether the engine is a node of a Docker Swarm. Such an engine does not start with live-restore.
+
+    `info` is the engine's description. It is empty if the engine does not answer, and then its files decide.
+    """
+    if info:
+        return (info.get("Swarm") or {}).get("LocalNodeState", "") not in ("", "inactive")
+    return os.path.exists(f"{options.get('data-root') or '/var/lib/docker'}/swarm/docker-state.json")
 
 
 def parse(text):

@@ -19,8 +19,9 @@ import socket
 import subprocess
 import sys
 import time
+from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import feature_level
+from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, feature_level
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import overlaps, router_vrrp
 
 COMMANDS = ("dockerd", "ip", "iptables", "modprobe")
@@ -191,6 +192,19 @@ def needed_commands():
     return (*COMMANDS, "apparmor_parser") if enforced else COMMANDS
 
 
+def find_container_ports(containers: list[dict[str, Any]]) -> dict[str, str]:
+    """Return the holder of each port that a container publishes. The socket, if there is one, is the engine's."""
+    holders = {}
+    for container in containers:
+        name = (container.get("Names") or [container["Id"]])[0].lstrip("/")
+        project = (container.get("Labels") or {}).get("com.docker.compose.project")
+        holder = f"the container {name} of the Compose project {project}" if project else f"the container {name}"
+        for port in container.get("Ports") or []:
+            if port.get("PublicPort"):
+                holders[f"{port['PublicPort']}/{port['Type']}"] = holder
+    return holders
+
+
 def engine_facts(client_class):
     """Query the engine for its facts. Returns defaults if it is missing or does not answer."""
     client = client_class(ENGINE_SOCKET, 10)
@@ -208,7 +222,8 @@ def engine_facts(client_class):
         },
         "engine_version": info.get("ServerVersion") or "",
         "engine_root": info.get("DockerRootDir") or "/var/lib/docker",
-        "engine_in_swarm": (info.get("Swarm") or {}).get("LocalNodeState", "inactive") not in ("", "inactive"),
+        "engine_in_swarm": engineconfig.is_in_swarm_mode(info, {}),
+        "container_ports": find_container_ports(containers),
         "engine_firewall": (info.get("FirewallBackend") or {}).get("Driver") or "",
         "containers": sorted(container["Names"][0].lstrip("/") for container in containers if container.get("Names")),
     }

@@ -9,6 +9,8 @@ together, so that one playbook run reveals every problem.
 
 from __future__ import annotations
 
+from typing import Any
+
 from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
     ENGINES,
     PYTHONS,
@@ -24,6 +26,9 @@ MAX_CLOCK_DIFFERENCE = 60
 SHOWN = 10  # maximum number of container names in a notice
 OUR_MARKS = range(0x4000, 0xC000)  # packet marks that the agent's routing rules can match
 KERNEL = {"bridge": "bridges", "vxlan": "VXLAN", "veth": "veth pairs", "nat": "iptables' nat table"}
+NEW_MACHINE_ID = "rm /etc/machine-id && systemd-machine-id-setup, then reboot; DHCP may then assign another address"
+SWARM_GUIDE = "docs/how-to/from-swarm.md"
+SWARM_PORTS = {"2377/tcp": "dockerd", "7946/tcp": "dockerd", "7946/udp": "dockerd", "4789/udp": "the kernel"}
 
 
 def finding(check: str, found: str, wanted: str, fix: str) -> dict[str, str]:
@@ -58,11 +63,15 @@ def version_findings(facts):
 def engine_findings(facts):
     """Findings about the installed engine and its planned options."""
     found, change = [], facts["engine_change"]
-    if facts["engine_in_swarm"]:
+    if facts["engine_in_swarm"] and not facts.get("install_only"):
         text = "the engine is in Docker's own swarm mode"
-        found.append(finding("engine", text, "a plain engine", "docker swarm leave --force"))
+        fix = f"follow {SWARM_GUIDE}. Do not leave the Swarm first: that can erase its services and secrets"
+        found.append(finding("engine", text, "a plain engine", fix))
     if not facts["engine_path"] and facts["engine_version"]:
-        fix = f"remove it, for example with snap remove docker; {Action.SAME_RUN()} then installs a package"
+        fix = (
+            "copy the data out of its volumes first, because removing a snap deletes its containers, images and "
+            f"volumes. Then remove the engine; {Action.SAME_RUN()} installs a package"
+        )
         text = f"Docker {facts['engine_version']} runs, but dockerd is missing: the engine is a snap or is not Docker"
         found.append(finding("engine", text, "an engine that runs as docker.service", fix))
     elif not facts["engine_path"] and not facts["package_manager"]:
@@ -70,8 +79,11 @@ def engine_findings(facts):
         text = "no dockerd and neither apt nor dnf"
         found.append(finding("engine", text, "an engine, or a way to install one", fix))
     if change.get("error"):
-        found.append(finding("engine_options", change["error"], "a JSON object", "fix the file or move it away"))
-    where = "/etc/docker/daemon.json and swarm_engine_daemon_options, then: systemctl restart docker"
+        found.append(finding("engine_options", change["error"], "a JSON object", "correct the file"))
+    where = (
+        "/etc/docker/daemon.json and swarm_engine_daemon_options, then: systemctl restart docker "
+        "(without live-restore, that stops all containers)"
+    )
     if "nftables" in (change.get("firewall-backend") or facts["engine_firewall"]):
         text = "the engine's firewall backend is nftables, which has no chain DOCKER-USER for the cluster's rules"
         fix = f"remove firewall-backend from {where}"
@@ -116,7 +128,7 @@ def software_warnings(facts):
 def containers_notice(facts):
     """Describe the effect on running containers. Returns "" if there are none or nothing changes for them."""
     names, change = facts["containers"], facts["engine_change"]
-    action = change.get("action")  # missing if daemon.json is invalid
+    action = "" if facts.get("engine_in_swarm") else change.get("action")  # missing if daemon.json is invalid
     if not names or (facts["agent"] and not action):
         return ""
     listed = ", ".join(names[:SHOWN]) + (f" and {len(names) - SHOWN} more" if len(names) > SHOWN else "")
@@ -130,6 +142,23 @@ def containers_notice(facts):
     else:
         fate = "keep running; the engine does not restart"
     return f"{len(names)} running container{'s' if len(names) > 1 else ''} ({listed}) will {fate}."
+
+
+def check_port(facts: dict[str, Any], protocol: str, number: int) -> list[dict[str, str]]:
+    """Return a finding if another program has one of the agent's ports."""
+    port = f"{number}/{protocol}"
+    holder = facts.get("container_ports", {}).get(port) or facts["listening"].get(port)
+    if holder in (None, "swarm-agent", "swarm-netcheck"):  # the latter is left by an interrupted run
+        return []
+    if facts["engine_in_swarm"] and holder == SWARM_PORTS.get(port):
+        return []
+    fix = f"stop {holder}, or change its port: ss -lnp sport = :{number}"
+    if holder == "the kernel":
+        fix = (
+            "find the tunnel with `ip -d link` or `wg`, and give it another port. "
+            f"If it is an overlay of a former Docker Swarm, see {SWARM_GUIDE}"
+        )
+    return [finding("port", f"{port} is in use by {holder}", "a free port", fix)]
 
 
 def host_findings(facts, ports):
@@ -149,19 +178,15 @@ def host_findings(facts, ports):
             found.append(finding("kernel", f"no {KERNEL[feature]}", f"{KERNEL[feature]} in the kernel", fix))
     found += engine_findings(facts) + software_findings(facts)
     for protocol, port in ports:
-        holder = facts["listening"].get(f"{port}/{protocol}")
-        if holder and holder not in ("swarm-agent", "swarm-netcheck"):  # the latter is left by an interrupted run
-            fix = f"stop {holder}, or change its port: ss -lnp sport = :{port}"
-            found.append(finding("port", f"{port}/{protocol} is in use by {holder}", "a free port", fix))
+        found += check_port(facts, protocol, port)
     if facts["memory"] < MIN_MEMORY:
         found.append(
             finding("memory", f"{facts['memory'] // 2**20} MiB", f"{MIN_MEMORY // 2**20} MiB or more", "add memory")
         )
     if facts["disk_free"] < MIN_DISK:
         wanted = f"{MIN_DISK // 2**20} MiB free"
-        found.append(
-            finding("disk", f"{facts['disk_free'] // 2**20} MiB free on /var/lib", wanted, "docker system prune")
-        )
+        fix = "enlarge the disk, or delete what you no longer need; `docker system df` shows what the engine uses"
+        found.append(finding("disk", f"{facts['disk_free'] // 2**20} MiB free on /var/lib", wanted, fix))
     if facts["address_finding"]:
         found.append(facts["address_finding"])
     return found
@@ -192,7 +217,7 @@ def fleet_findings(hosts, now):
     }
     fixes = {
         "hostname": ("hostname", "hostnamectl set-hostname NAME"),
-        "machine_id": ("machine id", "rm /etc/machine-id && systemd-machine-id-setup, then reboot"),
+        "machine_id": ("machine id", NEW_MACHINE_ID),
         "address": ("address", "set swarm_cluster_address for each host in the inventory"),
     }
     for key, (word, fix) in fixes.items():

@@ -39,9 +39,12 @@ def installed_version() -> str:
     return found[1] if found else ""
 
 
-def gather() -> Json:
-    """The facts that `findings` needs."""
+def gather(container_ports: dict[str, str]) -> Json:
+    """The facts that `findings` needs. `container_ports` has the holders of the ports that containers publish."""
     holders = hostfacts.listening([("tcp", port) for port in router_firewall.PORTS])
+    for port in (f"{number}/tcp" for number in router_firewall.PORTS):
+        if port in container_ports:
+            holders[port] = container_ports[port]
     return {
         "lacks_lua": "-LUA" in hostfacts.run([PROGRAM, "-vv"])[1].split(),
         "holders": {port: name for port, name in holders.items() if name != hostfacts.ROUTER},
@@ -65,9 +68,9 @@ def _published() -> list[str]:
 
 def findings(facts: Json) -> list[Json]:
     """Why the router cannot run on a host with these facts. system_needs.py checks the version."""
-    found, otherwise = [], "or set swarm_router to false for this host"
+    found, otherwise = [], f"or {Action.NO_ROUTER()}"
     for port, holder in sorted(facts["holders"].items()):
-        fix = f"stop {holder} (ss -lnp sport = :{port.partition('/')[0]}), {otherwise}"
+        fix = f"to keep what it serves online, {Action.NO_ROUTER()}; otherwise stop {holder}"
         found.append(finding("router", f"{port} is in use by {holder}", "a free port for the router", fix))
     for port in facts["published"]:
         fix = f"run {Action.UPGRADE()} first, {otherwise}"

@@ -20,6 +20,8 @@ description:
     keep running. The engine restarts only if a reload cannot apply the changes.
   - Docker 28.0 to 29.2 also restarts after each reload, because a reload breaks its C(host-gateway) and C(dns). If
     that would stop containers, the module only warns.
+  - An engine in Docker's own swarm mode cannot have C(live-restore). Unless O(options) disables that option, the module
+    leaves such an engine and its options as they are, and warns.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -121,7 +123,7 @@ def read(module, path):
     try:
         return engineconfig.read(path)
     except ValueError as error:
-        module.fail_json(msg=f"Cannot read the engine's options from {path}: {error}. Fix it or move it away.")
+        module.fail_json(msg=f"Cannot read the engine's options from {path}: {error}. Correct the file.")
 
 
 def lacking(module, packages, dockerd):
@@ -187,8 +189,7 @@ def needs_restart_after_reload(module, info, options):
     """Return whether a reload damages the engine, and a restart can repair it without stopping a container."""
     if not engineconfig.is_damaged_by_reload(info.get("ServerVersion") or ""):
         return False
-    is_in_swarm_mode = (info.get("Swarm") or {}).get("LocalNodeState", "") not in ("", "inactive")
-    if options.get("live-restore") and not is_in_swarm_mode:
+    if options.get("live-restore"):
         return True
     module.warn(
         f"After a reload, Docker {info['ServerVersion']} gives new containers no valid host-gateway or dns. A restart "
@@ -227,6 +228,13 @@ def main():
     packages, dockerd = Packages(module), module.get_bin_path("dockerd")
     before, state = read(module, path), unit.state()
     after = engineconfig.overlay(before, asked["options"])
+    info = read_engine_info() if state["active"] else {}
+    spares_swarm = after.get("live-restore") and engineconfig.is_in_swarm_mode(info, before)
+    if spares_swarm:
+        if asked["version"]:
+            module.fail_json(msg="The engine is in swarm mode, so a change of its version would stop its containers.")
+        module.warn("The engine is in swarm mode, so its options stay as they are. Run this again after the switch.")
+        after = before
     keys = engineconfig.changed_keys(before, after)
     if dockerd and not state["exists"]:
         module.fail_json(msg=f"{dockerd} exists, but the unit {unit.name} does not. Create it, or name the right unit.")
@@ -239,8 +247,8 @@ def main():
     verb = engineconfig.needed_action(keys) if state["active"] else "start"
     if verb != "start" and asked["version"] and not brought and runs_another(module):
         verb = "restart"
-    info = read_engine_info() if state["active"] and (keys or brought) else {}
-    reloads = state["active"] and (keys or verb == "restart" or (brought and not info.get("LiveRestoreEnabled")))
+    may_restart = brought and not spares_swarm
+    reloads = state["active"] and (keys or verb == "restart" or (may_restart and not info.get("LiveRestoreEnabled")))
     if reloads and verb != "restart" and needs_restart_after_reload(module, info, after):
         verb = "restart"
     actions += [f"wrote {path}"] if keys else []
@@ -274,7 +282,7 @@ def main():
             unit.do("enable")
         if verb in ("start", "restart"):
             unit.do(verb)
-        elif brought and runs_another(module):
+        elif may_restart and runs_another(module):
             unit.do("restart")
     found = brought if module.check_mode else {name: packages.installed(name) for name in brought}
     module.exit_json(changed=bool(actions), actions=actions, packages=found, options=after, diff=diff)

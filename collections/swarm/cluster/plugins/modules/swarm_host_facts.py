@@ -49,6 +49,12 @@ options:
     type: bool
     default: false
     version_added: 0.7.0
+  install_only:
+    description:
+      - Whether the host gets the agent but joins no cluster yet. Its engine may then be in Docker's own swarm mode.
+    type: bool
+    default: false
+    version_added: 0.9.0
   manager:
     description:
       - Whether the host becomes a manager, which needs port 2377.
@@ -193,6 +199,16 @@ def examine_system(module, facts):
     return system_needs.examine(shell, system, wishes)
 
 
+def check_router(module, facts):
+    """Return why the host cannot be a router. On a Docker Swarm, the ports need not be free before the switch."""
+    found = router_host.gather(facts["container_ports"])
+    if facts["engine_in_swarm"]:
+        for port, holder in found["holders"].items() if facts["install_only"] else ():
+            module.warn(f"{facts['hostname']}: {port} is in use by {holder}. The router needs it after the switch.")
+        found["holders"] = {}
+    return router_host.findings(found)
+
+
 def main():
     module = AnsibleModule(
         argument_spec={
@@ -201,6 +217,7 @@ def main():
             "data_path_address": {"type": "str", "default": ""},
             "alone": {"type": "bool", "default": False},
             "address_is_open": {"type": "bool", "default": False},
+            "install_only": {"type": "bool", "default": False},
             "manager": {"type": "bool", "default": False},
             "router": {"type": "bool", "default": False},
             "router_address": {"type": "str", "default": ""},
@@ -215,6 +232,7 @@ def main():
     )
     ports = PORTS + (MANAGER_PORTS if module.params["manager"] else [])
     facts = hostfacts.gather(ports, module.params["controller_time"], Client)
+    facts["install_only"] = module.params["install_only"]
     takes_any = module.params["alone"] or module.params["address_is_open"]
     facts.update(host_paths.gather(facts, module.params["address"], module.params["reached_by"], takes_any))
     facts["data_path_address"], wrong = "", None
@@ -235,7 +253,7 @@ def main():
     facts["findings"] = needs.findings + preflight.host_findings(facts, ports) + ([wrong] if wrong else [])
     facts["has_router"] = os.path.exists(router_host.UNIT_FILE)
     if module.params["router"]:
-        facts["findings"] += router_host.findings(router_host.gather())
+        facts["findings"] += check_router(module, facts)
     floating = module.params["router_address"] if module.params["router"] else ""
     facts["floating"], findings = router_address.gather(floating, module.params["reached_by"])
     facts["findings"] += findings

@@ -41,6 +41,10 @@ class Action(enum.Enum):
     ALLOW_MIX = "--allow-mix", "allow_mix (in a playbook, -e swarm_allow_mix=true)"
     DROP_WRITES = "add --drop-writes", "set drop_writes, or in a playbook add -e swarm_drop_writes=true"
     IGNORE_SERVICE = "--ignore-service {}", "-e swarm_reboot_ignore_services={}"
+    NO_ROUTER = (
+        "set swarm_router to false for this host, or create the cluster with --no-router",
+        "set swarm_router to false for this host",
+    )
     ROUTER_ADDRESS = "--router-address {}", "-e swarm_router_address={}"
     STATE_BACKUP = "add --password-file", "set swarm_backup_repository=cluster and swarm_backup_key_file"
     TRIAL = "--trial", "-e swarm_restore_trial=true"

@@ -4,19 +4,8 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { changeNode, changeService, pinned, post } from "./api";
 import { quote, shortImage } from "./format";
 import type { Host, Service } from "./model";
-import { CopyButton, Remark } from "./parts";
+import { type Action, CopyButton, Remark } from "./parts";
 import { Text } from "./text";
-
-export interface Action {
-  title: string;
-  /** What it does, and what cannot be undone. */
-  text: string;
-  warnings?: string[];
-  button: string;
-  field?: { label: string; value: string; numeric?: boolean };
-  command(value: string): string;
-  run(value: string): Promise<unknown>;
-}
 
 export const scale = (service: Service): Action => ({
   title: `Scale ${service.name}`,

@@ -3,7 +3,7 @@
 import { render } from "preact";
 import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import "./style.css";
-import { type Action, ActionDialog } from "./actions";
+import { ActionDialog } from "./actions";
 import { type Session, get, post } from "./api";
 import { Events } from "./events";
 import { HostPage } from "./host";
@@ -11,7 +11,7 @@ import { Losses } from "./losses";
 import { zoned } from "./format";
 import { type Change, type Cluster, type Overview as Whole, apply, begin, find, stackNames } from "./model";
 import { Overview } from "./overview";
-import { Dot, type PageProps, listLink, logsLink } from "./parts";
+import { type Action, Dot, type PageProps, listLink, logsLink } from "./parts";
 import { Routes } from "./routes";
 import { SearchPage } from "./search_page";
 import { ServicePage } from "./service";

@@ -3,9 +3,19 @@
 import { Component, type ComponentChildren, type VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { hue } from "./format";
-import type { Action } from "./actions";
 import { type Cluster, type Problem, type Service, describeWork } from "./model";
 import { Text } from "./text";
+
+export interface Action {
+  title: string;
+  /** What it does, and what cannot be undone. */
+  text: string;
+  warnings?: string[];
+  button: string;
+  field?: { label: string; value: string; numeric?: boolean };
+  command(value: string): string;
+  run(value: string): Promise<unknown>;
+}
 
 /** What every page gets. `act` opens the dialog of an action; it is missing for those who may only look. */
 export interface PageProps {

@@ -23,6 +23,7 @@ FOLDERS = {
 }
 """The short forms in the patterns of sources."""
 
+DATA_PLANE = "A/dataplane/[!d]* A/dataplane/data_plane.py"  # without dns/
 ROWS = (
     # The agent
     ("A/api/* A/system/engine.py", "services stack other_clients released_clients cli_beside_swarm engines anywhere"),
@@ -38,10 +39,10 @@ ROWS = (
     ("A/manager/backups/* S/cluster/recover.py", "search_hosts"),
     ("S/cluster/* A/manager/explain.py A/model/service/extensions.py", "beyond"),
     (
-        "A/dataplane/* A/network/* A/system/netlink.py A/model/*/rows*",
+        f"{DATA_PLANE} A/network/* A/system/netlink.py A/model/*/rows*",
         "network_* wire conntrack firewall data_path_guard",
     ),
-    ("A/dataplane/* A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),
+    (f"{DATA_PLANE} A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),
     ("A/*encryption* L/*encryption* S/*encryption* A/*wireguard*", "encrypted_*"),
     (
         "A/node/checks/* A/dataplane/probes/* A/*/faults.py A/model/host/checks.py A/manager/dispatcher/clocks.py",
@@ -61,7 +62,10 @@ ROWS = (
     ("A/model/* A/store/* A/manager/level_raiser.py tests/releases/*", "upgrade_from_release"),
     ("A/node/* A/raft/* A/store/*", "managers failures linearizability"),
     ("A/router/* A/model/routing/*", "router router_* real_servers"),
-    ("A/*trial* A/*/standby.py A/manager/orchestrator/verdicts.py A/*/tallies.py L/deploy/progress.py", "bad_releases"),
+    (
+        "A/*answer_check* A/*/standby.py A/manager/orchestrator/verdicts.py A/*/tallies.py L/deploy/progress.py",
+        "bad_releases",
+    ),
     ("A/*floating* U/router_address.py L/rules/router_vrrp.py", "floating_address failover"),
     ("A/*volume* L/*/volume* S/*volume*", "volumes volume_hosts rounds"),
     ("A/logs/* A/*/log_* A/*/ends* A/*job* A/worker/ending.py S/project/log* S/project/job.py", "last_night engines"),

@@ -30,8 +30,8 @@ ROWS = (
     ("tests/unit/volumes/test_holder.py", "test"),  # starts an engine
     # They download two releases of restic.
     ("tests/unit/backups/test_restic.py", "deep"),
-    ("tests/unit/proofs/test_backup_reads.py", "deep"),
-    ("tests/unit/proofs/test_real_proofs.py", "deep"),
+    ("tests/unit/backups/scratch/test_backup_reads.py", "deep"),
+    ("tests/unit/backups/scratch/test_real_proofs.py", "deep"),
     ("tests/unit/backups/test_cluster_repository.py", "deep"),
     ("tests/unit/backups/test_damage.py", "deep"),
     ("tests/unit/backups/test_offsite_copy.py", "deep"),
@@ -39,7 +39,7 @@ ROWS = (
     ("tests/unit/backups/test_search_hosts.py", "deep"),
     ("tests/unit/volumes/test_rounds.py", "deep"),  # downloads the oldest rsync
     ("tests/unit/collection/test_laptops.py", "deep"),  # asks the package index
-    ("tests/unit/notifications/test_receivers.py", "test"),  # downloads ntfy
+    ("tests/unit/status/notifications/test_receivers.py", "test"),  # downloads ntfy
     # They download Pebble.
     ("tests/unit/routes/test_acme*.py", "deep"),
     # Long runs on random input.

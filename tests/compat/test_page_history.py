@@ -24,8 +24,8 @@ from tests.simulated_page import TalkingNode
 from tests.support import browserkit
 from tests.unit.api.kit import NODE_ID, http_engine, make_node, open_door
 from tests.unit.logs.kit import Host
-from tests.unit.overview import kit, portal
-from tests.unit.overview.portal import NAME, PASSWORD
+from tests.unit.status import kit, portal
+from tests.unit.status.portal import NAME, PASSWORD
 
 expect.set_options(timeout=browserkit.PATIENCE)
 

@@ -18,7 +18,7 @@ from swarm_agent.webui.run import serve_one_person
 from tests.simulated_page import TalkingNode
 from tests.support import browserkit
 from tests.unit.api.kit import http_engine, make_node, open_door
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 
 def job(name, state):

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from .trial_world import AT_ONCE, ROLLING, STOP_FIRST, now, simulate
+from .answer_check_world import AT_ONCE, ROLLING, STOP_FIRST, now, simulate
 
 PAGES = [f"/{number}" for number in range(20)]
 HISTORY = 60  # seconds of visitors before the deployment

@@ -180,12 +180,12 @@ class Rig:
         def publish(report):
             self.report = report
 
-        def publish_trials(report):
+        def publish_answers(report):
             self.findings = report.findings
 
         self.report, self.findings = RouterReport(), {}
         self.router = Router(
-            self.plane, self.folder / "state", lambda: self.node_key, publish, publish_trials, lambda: self.site
+            self.plane, self.folder / "state", lambda: self.node_key, publish, publish_answers, lambda: self.site
         )
         await self.router.start()
 

@@ -250,7 +250,7 @@ class KeyReader(Reader):
         return [it for it in self._shown(self.whole.find(kind, **where)) if key in KINDS[kind].indexes[index](it)]
 
 
-class Trial(Tx):
+class DryRun(Tx):
     """A copy of a transaction that is never committed. It lacks the objects of other stacks, and has all else whole."""
 
     def __init__(self, grant: Grant, tx: Tx) -> None:

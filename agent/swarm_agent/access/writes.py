@@ -30,7 +30,7 @@ from . import images
 from .fields import Declared, privileges
 from .ownership import Owners, container_of, stack_of
 from .privileges import BY_ADMINISTRATOR, NEVER, Privilege, is_root, never
-from .reads import Trial
+from .reads import DryRun
 
 R = TypeVar("R")
 
@@ -77,25 +77,25 @@ def transact(grant: Grant, tx: Tx, fn: Callable[[Tx], R]) -> R:
 
     The errors of the control functions name services, secrets and ports. So `fn` first runs where other stacks do not
     exist. An error that only the real run has is about them, and loses its text."""
-    trial = Trial(grant, tx)
-    fn(trial)
-    check_writes(grant, trial.scope.owners, trial)
+    dry_run = DryRun(grant, tx)
+    fn(dry_run)
+    check_writes(grant, dry_run.scope.owners, dry_run)
     try:
         result = fn(tx)
     except ClusterError as error:
-        hidden = _explain_conflict(trial)
+        hidden = _explain_conflict(dry_run)
         hidden.part = error.part
         raise hidden from None
-    check_writes(grant, trial.scope.owners, tx)
+    check_writes(grant, dry_run.scope.owners, tx)
     return result
 
 
-def _explain_conflict(trial: Trial) -> Forbidden:
+def _explain_conflict(dry_run: DryRun) -> Forbidden:
     """Return the error for a change that only succeeds where other stacks do not exist."""
-    changes = [(kind, id_, new) for (kind, id_), new in trial.written.items() if kind in _DECLARED]
+    changes = [(kind, id_, new) for (kind, id_), new in dry_run.written.items() if kind in _DECLARED]
     if len(changes) == 1:
         kind, id_, new = changes[0]
-        old = trial.scope.whole.get(kind, id_)
+        old = dry_run.scope.whole.get(kind, id_)
         if new is None and isinstance(old, Network | Secret | Config):
             return UsedByOthers(old)
     return Forbidden(CONFLICT)

@@ -128,11 +128,11 @@ async def exec_in_copy(
 
     async def serve(send: Send) -> None:
         async def note_exec(kind: FrameKind, data: bytes) -> None:
-            if kind is FrameKind.DATA and execs is not None and relay.serving and relay.serving.trial:
+            if kind is FrameKind.DATA and execs is not None and relay.serving and relay.serving.copy:
                 exec_id = decoded(BackupExec, data).id
-                if not re.fullmatch(r"[0-9a-f]{64}", exec_id) or relay.serving.trial.task in execs.values():
+                if not re.fullmatch(r"[0-9a-f]{64}", exec_id) or relay.serving.copy.task in execs.values():
                     raise Conflict("the host returned no valid exec id")
-                execs[exec_id] = relay.serving.trial.task
+                execs[exec_id] = relay.serving.copy.task
                 at_end.callback(execs.pop, exec_id, None)
             await send(kind, data)
 

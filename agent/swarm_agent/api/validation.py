@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from swarm_agent.access import writes
 from swarm_agent.access.ownership import Owners
-from swarm_agent.access.reads import Trial
+from swarm_agent.access.reads import DryRun
 from swarm_agent.manager.control import networks, routes, secrets, services, volume_rules
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.orchestrator.tasks import new_task
@@ -87,7 +87,7 @@ async def validate(context: Context) -> Response:
     if context.request.flag("warnings"):
         rejected = {rejection.change for rejection in found}
         accepted = {position: change for position, change in enumerate(changes) if position not in rejected}
-        for position, text in _warnings(before, tx if grant is None else Trial(grant, tx), accepted):
+        for position, text in _warnings(before, tx if grant is None else DryRun(grant, tx), accepted):
             found.append(Rejection(change=position, message=text, warning=True))
         if grant is not None and accepted:
             texts = writes.lost_privileges(grant, unchanged, tx) + writes.list_lent_objects(grant, unchanged, tx)
@@ -125,7 +125,7 @@ def _try_as(grant: Grant | None, tx: Tx, change: Proposal, gossip_port: int) -> 
         return _try(tx, change, gossip_port)
     # The control functions would only say that another stack's secret or network does not exist.
     if (spec := change.service) is not None and spec.labels.get(STACK) in grant.stacks:
-        stored = Trial(grant, tx).by_name(Service, spec.name)
+        stored = DryRun(grant, tx).by_name(Service, spec.name)
         limits.check_spec(spec, stored and stored.spec)  # it bounds the time of the rules
         wanted = replace(stored or Service(), spec=volume_rules.with_default(tx, spec, stored.spec if stored else None))
         if missing := writes.missing_for(grant, Owners(tx), wanted, stored):

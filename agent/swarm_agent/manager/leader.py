@@ -39,8 +39,8 @@ from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
 from .root_rotation import RootRotation
+from .routes import answer_check_orders
 from .routes import table as route_table
-from .routes import trial_orders
 from .routes.certificate_loop import CertificateLoop
 from .routes.routers import RouterStates
 from .row_signing import RowSigning
@@ -54,7 +54,7 @@ KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
 FEEDS: list[Feed] = [
-    trial_orders.FEED,
+    answer_check_orders.FEED,
     route_table.FEED,
     volume_orders.FEED,
     backup_orders.FEED,

@@ -122,7 +122,7 @@ class CheckState(enum.StrEnum):
 
 
 class AnswerCheck(Object, frozen=True):
-    """How a routed service's new version has answered (manager/orchestrator/trials.py). Swarm has no such field."""
+    """How a routed service's new version has answered (orchestrator/answer_checks.py). Swarm has no such field."""
 
     state: CheckState = always(lambda: CheckState.CHECKING)
     evidence: str = always(str)
@@ -242,7 +242,7 @@ class Task(Stored, frozen=True):
     # The managed volumes that the task mounts, as of its assignment.
     claims: list[VolumeClaim] = msgspec.field(default_factory=list, name="_Claims")
     # It is a routed task of an update that has not completed. It fails unless it opens its routed ports in time.
-    on_trial: bool = msgspec.field(default=False, name="_OnTrial")
+    must_listen: bool = msgspec.field(default=False, name="_OnTrial")
     # Its service had routes when the task was asked to stop. `service_labels` may be older than them.
     was_routed: bool = msgspec.field(default=False, name="_WasRouted")
     # From level 6 on: why the leader stopped it (ends.EndCause), and whether an `EndRecord` has its end.

@@ -21,8 +21,8 @@ from .network.rows import PeerRow
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
 from .report.encryption_stages import EncryptionStage
 from .report.host_use import HostUse
+from .routing.answer_checks import AnswerCheckOrders, AnswerReport
 from .routing.route_messages import RouterNews, Routes
-from .routing.trials import TrialOrders, TrialReport
 from .stack.logs import LogOrders
 from .volume.volume_messages import NeededImage, VolumeOrders, VolumeReport
 
@@ -214,7 +214,7 @@ FromNode = (
     | ProofReport
     | ImageReport
     | CheckReport
-    | TrialReport
+    | AnswerReport
 )
 ToNode = (
     Welcome
@@ -229,7 +229,7 @@ ToNode = (
     | BackupOrders
     | ProofOrders
     | ImageOrders
-    | TrialOrders
+    | AnswerCheckOrders
     | LogOrders
 )
 

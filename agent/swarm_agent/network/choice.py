@@ -13,12 +13,12 @@ from .plan.tables import Ipv6Limitations
 AUTO = "auto"
 CHOICES = (AUTO, "ipvs", "iptables")
 _CONFIGURED = "chosen in the agent's settings"
-_FILTER_TRIAL = f"""*filter
+_FILTER_TEST = f"""*filter
 -A FORWARD -o swb-trial -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
 -A FORWARD -o swb-trial -m conntrack --ctstate DNAT -m connmark ! --mark {VIP_MARK} -j ACCEPT
 COMMIT
 """
-_TRIAL = f"""*nat
+_NAT_TEST = f"""*nat
 -A POSTROUTING -o swb-trial -m connmark --mark {VIP_MARK} -j SNAT --to-source fd00::1
 -A PREROUTING -d fd00::1/128 -m statistic --mode random --probability 0.5 -j DNAT --to-destination fd00::2
 COMMIT
@@ -44,10 +44,10 @@ def lacking_for_ipv6() -> Ipv6Limitations:
     if not Path("/proc/sys/net/ipv6/conf/all/forwarding").exists():
         reason = "this host's kernel runs without IPv6 (ipv6.disable=1, or built without IPv6)"
         return Ipv6Limitations(reason, reason, reason)
-    filtering = refusal(_FILTER_TRIAL, IPV6)
+    filtering = refusal(_FILTER_TEST, IPV6)
     if filtering:
         reason = f"ip6tables does not work: {filtering}"
         return Ipv6Limitations("", reason, reason)
-    if translating := refusal(_TRIAL, IPV6):
+    if translating := refusal(_NAT_TEST, IPV6):
         return Ipv6Limitations(vips=f"ip6tables lacks the nat table, DNAT, SNAT or the statistic match: {translating}")
     return Ipv6Limitations()

@@ -29,8 +29,8 @@ from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.host.checks import LINK
 from swarm_agent.model.image.image_copies import ImageOrders
 from swarm_agent.model.objects import Task
+from swarm_agent.model.routing.answer_checks import AnswerCheckOrders
 from swarm_agent.model.routing.route_messages import RouterNews, Routes
-from swarm_agent.model.routing.trials import TrialOrders
 from swarm_agent.model.session import Assignments, Prefetch, Welcome
 from swarm_agent.model.stack.logs import LogOrders
 from swarm_agent.model.volume.volume_messages import VolumeOrders
@@ -129,7 +129,7 @@ class Workload:
         self.router.request_sink = self.logs
         self.handlers[LogOrders] = self.logs.order
         self.handlers[Routes] = lambda message: self.router.assign(message.table)
-        self.handlers[TrialOrders] = self.router.trials.order
+        self.handlers[AnswerCheckOrders] = self.router.answer_checks.order
         self.handlers[BackupOrders] = self.backups.order
         self.handlers[ProofOrders] = self.proofs.order
         self.started = False

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from swarm_agent.model.routing.answer_checks import Silence, Tally
 from swarm_agent.model.routing.routes import PORT, PROTOCOL
-from swarm_agent.model.routing.trials import Silence, Tally
 
 from .plan import Server
 

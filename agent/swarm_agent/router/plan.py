@@ -63,7 +63,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Standby:
-    """The ids of the `tasks` that get no visitors, and the listeners that trials probe. The `usable` tasks stand in if
+    """The ids of the `tasks` that get no visitors, and the listeners that checks probe. The `usable` tasks stand in if
     a listener has no others, so a router that has lost the leader during an update still serves afterwards."""
 
     tasks: frozenset[str] = frozenset()

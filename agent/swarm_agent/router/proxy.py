@@ -19,8 +19,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from swarm_agent.model.routing.answer_checks import Tally
 from swarm_agent.model.routing.route_messages import OwnProxy, RouteTable, ServedCertificate
-from swarm_agent.model.routing.trials import Tally
 
 from . import config, files
 from .backends import RouteBackends, is_for_tasks, slot_name

@@ -24,13 +24,14 @@ from swarm_agent.dataplane.consumers import Consumers, Subscription
 from swarm_agent.dataplane.probes.rows import RouterHealth
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Node
+from swarm_agent.model.routing.answer_checks import AnswerCheckOrders, AnswerReport, Silence
 from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingState, RouterReport, RouteTable
-from swarm_agent.model.routing.trials import Silence, TrialOrders, TrialReport
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.system.background import end, is_set_within, spawn
 
 from . import connections, request_lines, syntax
+from .answer_checks import AnswerChecks
 from .config import Site
 from .floating import FloatingWatch, has_majority
 from .plan import Plan, Server, plan
@@ -39,7 +40,6 @@ from .request_log import RequestLog, RequestSink
 from .sealed import SealedFile
 from .statistics import Traffic
 from .stepping_aside import Comparison, RouterDecision
-from .trials import Trials
 
 log = logging.getLogger(__name__)
 
@@ -90,7 +90,7 @@ def this_host() -> Site:
 
 
 class Router:
-    """`folder` keeps the sealed files. `node_key` returns the node's private key. `publish` and `publish_trials`
+    """`folder` keeps the sealed files. `node_key` returns the node's private key. `publish` and `publish_answers`
     report to the leader. `request_sink` gets the failed and slow requests; set it before `start`."""
 
     def __init__(
@@ -99,7 +99,7 @@ class Router:
         folder: Path,
         node_key: Callable[[], str],
         publish: Callable[[RouterReport], None],
-        publish_trials: Callable[[TrialReport], None],
+        publish_answers: Callable[[AnswerReport], None],
         site: Callable[[], Site] = this_host,
     ) -> None:
         self._plane = plane
@@ -128,7 +128,7 @@ class Router:
         self._floating: FloatingAddress | None = None
         self._floating_due = 0.0
         self._wake = asyncio.Event()
-        self.trials = Trials(self, publish_trials, self._wake.set)
+        self.answer_checks = AnswerChecks(self, publish_answers, self._wake.set)
         self.request_sink: RequestSink | None = None
         self._request_log: RequestLog | None = None
         self._busy = asyncio.Lock()
@@ -154,7 +154,7 @@ class Router:
     async def read_counters(self) -> dict[str, Silence]:
         """Count the tasks' answers, and return their unanswered requests. Raises OSError if HAProxy does not answer."""
         async with self._busy:
-            self.trials.count(await self._proxy.read_failures())
+            self.answer_checks.count(await self._proxy.read_failures())
             return self._proxy.failures.silences
 
     async def read_failing_paths(self) -> str:
@@ -176,7 +176,7 @@ class Router:
     async def stop(self, *, leave: bool) -> None:
         """HAProxy keeps serving, unless the host leaves its cluster."""
         await end(*self._tasks)
-        await self.trials.stop()
+        await self.answer_checks.stop()
         await self._close_request_log()
         if self._subscription is not None:
             self._subscription.close()
@@ -190,7 +190,7 @@ class Router:
         """Serve the leader's table. None: this host is no router."""
         self._table, self._dismissed = table, table is None
         if table is None:
-            self.trials.order(TrialOrders())
+            self.answer_checks.order(AnswerCheckOrders())
         self._wake.set()
 
     def welcome(self, message: Welcome) -> None:
@@ -247,7 +247,7 @@ class Router:
         except ProxyError as failure:
             error = str(failure)
         self._acknowledge(generation)
-        self.trials.advance(wanted.probed)
+        self.answer_checks.advance(wanted.probed)
         cut_off = self._plane.paths.cut_off(tables)
         await self._abort_hopeless(before or wanted, wanted, tables, cut_off)
         self._lost = wanted.lost(cut_off) if cut_off else []
@@ -324,13 +324,13 @@ class Router:
 
     def _planned(self, table: RouteTable, tables: NetworkTables) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
-        inputs, aside = (table, tables, self._welcome, self.trials.standby), self._decision.aside
+        inputs, aside = (table, tables, self._welcome, self.answer_checks.standby), self._decision.aside
         has_news = any(new is not old for new, old in zip(inputs, self._inputs, strict=True))
         if self._plan is None or has_news or aside != self._plan.aside:
             if table is not self._inputs[0]:
                 syntax.check(table)
             node = self._welcome.node if self._welcome is not None else Node()
-            new = plan(table, tables, node, aside=aside, standby=self.trials.standby)
+            new = plan(table, tables, node, aside=aside, standby=self.answer_checks.standby)
             self._inputs, self._plan = inputs, self._plan if new == self._plan else new
         return self._plan
 

@@ -10,12 +10,12 @@ import re
 from collections import deque
 from collections.abc import Iterable, Mapping
 
-from swarm_agent.model.routing.trials import Tally, TrialFindings, TrialOrder
+from swarm_agent.model.routing.answer_checks import AnswerCheckOrder, AnswerFindings, Tally
 
 HALF_LIFE = 600.0  # seconds after which a past request counts half
 BURST = 2.5  # seconds; an outage of two seconds spans this many between two readings
 FAILURES_PER_GOOD_ANSWER = 3
-NEW_BROKEN_PATHS = 2  # paths that begin to fail in a trial and are excused; more point at the new version
+NEW_BROKEN_PATHS = 2  # paths that begin to fail in a check and are excused; more point at the new version
 
 _PATH = re.compile(r"key=(\d+:\w+):(\w+):(?=.* conn_cur=(\d+))(?=.* http_req_cnt=(\d+))(?=.* http_fail_cnt=(\d+))")
 
@@ -51,8 +51,8 @@ class RecentPast:
         return Tally(round(sum(requests for requests, _ in known)), round(sum(failed for _, failed in known)))
 
 
-class TrialCounts:
-    """The counts of one trial. `before`: the old tasks' past. `paths`: the failing paths at the trial's start."""
+class AnswerCounts:
+    """The counts of one check. `before`: the old tasks' past. `paths`: the failing paths at the check's start."""
 
     def __init__(self, before: Tally, paths: Mapping[str, Tally]) -> None:
         self.new = self._old = self._burst = Tally()
@@ -60,20 +60,20 @@ class TrialCounts:
         self._blamed = 0
         self._totals: deque[tuple[float, Tally]] = deque()  # of the last BURST seconds
 
-    def add(self, trial: TrialOrder, growth: Mapping[str, Tally]) -> None:
+    def add(self, order: AnswerCheckOrder, growth: Mapping[str, Tally]) -> None:
         """Add the requests of all tasks since the last call."""
-        self.new = sum((growth[task_id] for task_id in trial.new if task_id in growth), self.new)
-        self._old = sum((growth[task_id] for task_id in trial.old if task_id in growth), self._old)
+        self.new = sum((growth[task_id] for task_id in order.new if task_id in growth), self.new)
+        self._old = sum((growth[task_id] for task_id in order.old if task_id in growth), self._old)
 
-    def summarize(self, paths: Mapping[str, Tally], now: float) -> TrialFindings:
+    def summarize(self, paths: Mapping[str, Tally], now: float) -> AnswerFindings:
         """Return the counts. `paths`: the paths with failures, as HAProxy has them now."""
         self._blamed = max(self._blamed, min(self.new.failed, self._count_credible(paths)))
         excused = self.new.failed - self._blamed
         self._find_burst(self.new - Tally(excused, excused), now)
-        return TrialFindings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
+        return AnswerFindings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
 
     def _count_credible(self, paths: Mapping[str, Tally]) -> int:
-        """Return the failures since the trial's start, without those that a crawler may have caused."""
+        """Return the failures since the check's start, without those that a crawler may have caused."""
         credible, unexplained = 0, []
         for path, tally in paths.items():
             earlier = self._first_paths.get(path, Tally()).failed

@@ -34,13 +34,13 @@ async def activate_task(tracked: TrackedTask, view: ContainerView) -> None:
     gateway = await asyncio.to_thread(_gateway, view.pid) if len(tracked.task.networks_attachments) > 1 else ""
     row = endpoint_row(tracked.task, view, active=True, gateway=gateway)
     if row.addresses and tracked.status.state is TaskState.STARTING:
-        on_trial = tracked.task.on_trial and bool(listeners_of(row))
-        if on_trial or (web_ports(row) and view.health is HealthState.NONE):
+        must_listen = tracked.task.must_listen and bool(listeners_of(row))
+        if must_listen or (web_ports(row) and view.health is HealthState.NONE):
             fault = open_choice(row) or await _until_routable(tracked, view, row)
         else:
             is_proven = view.health is not HealthState.NONE and not tracked.task.update
             fault = "" if is_proven else await _until_listening(tracked, view, row)
-        if fault and on_trial:
+        if fault and must_listen:
             tracked.unhealthy = True
             await stop_container(tracked, view)
             tracked.fail(fault)
@@ -68,13 +68,13 @@ async def _until_routable(tracked: TrackedTask, view: ContainerView, row: Endpoi
     tracked.awaited_since = min(tracked.awaited_since, time.monotonic())
     allowed = read_start_seconds(tracked.task)
     while True:
-        left = tracked.awaited_since + (allowed if tracked.task.on_trial else ROUTED_TIMEOUT) - time.monotonic()
+        left = tracked.awaited_since + (allowed if tracked.task.must_listen else ROUTED_TIMEOUT) - time.monotonic()
         check = closed_port(tracked.task, row, view.pid, min(left, LISTEN_TIMEOUT))
         if not (fault := await tracked.interruptible(check, still=lambda: tracked.view == view)):
             return ""
         if left <= LISTEN_TIMEOUT:
             advice = f" after {allowed:.0f} s; for a slower start, set {START_WITHIN}"
-            return fault + advice if tracked.task.on_trial else fault
+            return fault + advice if tracked.task.must_listen else fault
         tracked.report_wait(fault)
         if tracked.row is None or not tracked.row.early:  # it may need its peers, or its own name, before it listens
             tracked.row = msgspec.structs.replace(row, active=False, early=True)

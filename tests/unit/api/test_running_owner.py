@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.unit.api.kit import NODE_ID, make_node
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 CALLS = [
     ("GET", "recovery/far", None),

@@ -16,7 +16,7 @@ from swarm_cli.cluster import network
 from swarm_cli.swarmctl import build_parser, execute
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from tests.unit.dns.tables import NETWORKS, row
+from tests.unit.dataplane.dns.tables import NETWORKS, row
 from tests.unit.ports import free_port
 
 

@@ -5,7 +5,7 @@ import pytest
 from swarm_agent.api.calls import CALLS, ApiCall
 from swarm_client.project.loss_news import describe_news
 from tests.unit.api.kit import make_node
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 from .test_history import shop  # noqa: F401
 

@@ -19,7 +19,7 @@ from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from tests.unit.api.kit import make_node
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 SECOND = "node00000000000000000000b"
 DATA = [{"type": "volume", "source": "data", "target": "/data"}]

@@ -17,7 +17,7 @@ from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingSt
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Mount, Replicated, ResourceRequirements, Resources, ServiceMode, SwarmSpec
 from tests.unit.api.kit import make_node
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 A, B, C = (
     replace(make_node(name, name, role="manager"), status=NodeStatus(state="ready", addr=f"192.0.2.{number}"))

@@ -13,7 +13,7 @@ from swarm_agent.model.backup.proofs import ProofOutcome, ProofState
 from swarm_agent.model.objects import FeatureLevel
 from tests.named_commands import check, in_text
 from tests.unit.api.kit import make_node
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 from .test_loss_findings import A, B, C, report
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from swarm_agent.backups import archives, browsing, local_repository, repository, restic_memory
 from swarm_agent.backups.restic import Restic
-from swarm_agent.model.backup.proof_messages import ServiceTrial
+from swarm_agent.model.backup.proof_messages import ServiceCopy
 from swarm_agent.model.backup.reads import BackupExec, ReadAction, ReadOrder, ReadSource
 from swarm_agent.model.errors import ClusterError, Conflict, reason_of
 from swarm_agent.system.background import end, is_set_within, race
@@ -110,8 +110,8 @@ class ReadWork:
     send: Send
 
     async def run(self) -> None:
-        if self.order.trial is not None:
-            outcomes = await race(self._serve_copy(self.order.trial), headroom.watch(self.folder))
+        if self.order.copy is not None:
+            outcomes = await race(self._serve_copy(self.order.copy), headroom.watch(self.folder))
             raise next(outcome for outcome in outcomes if isinstance(outcome, Exception))
         if self.order.action in (ReadAction.LIST, ReadAction.LIST_TREE):
             await self._list_files(self.order.sources[0])
@@ -153,12 +153,12 @@ class ReadWork:
             async for piece in pieces:
                 await self.send(FrameKind.DATA, piece)
 
-    async def _serve_copy(self, trial: ServiceTrial) -> None:
+    async def _serve_copy(self, copy: ServiceCopy) -> None:
         """Start the service on the backups, and create the user's exec in it. It ends only with an error."""
         sources = self.order.sources
         headroom.require(self.folder, self.order.spare + sum(it.snapshot.size for it in sources), headroom.LEAST_MEMORY)
         restored = {source.name: await self._download(source) for source in sources}
-        starts = ServiceStarts(self.tools, trial, restored, self.folder, lambda phase: None)
+        starts = ServiceStarts(self.tools, copy, restored, self.folder, lambda phase: None)
         container, start = await starts.start_copy(self._tell)
         if start.reach is Reach.ENDED:
             output = f". Its last output:\n{start.output}" if start.output else ""

@@ -50,7 +50,7 @@ class ProofWork:
         return replace(cause, restore_seconds=self._seconds, repairs=self._repairs)
 
     async def _prove(self) -> ProofResult:
-        parts, trial = self.order.parts, self.order.trial
+        parts, copy = self.order.parts, self.order.copy
         space = self.order.spare + sum(_snapshot(part).size for part in parts)
         headroom.require(self.folder, space, max(headroom.LEAST_MEMORY, self._reserved_memory()))
         accesses, restored = {}, {}
@@ -64,12 +64,12 @@ class ProofWork:
             raise
         except BackupError as error:
             return ProofResult(ProofVerdict.FAILED, str(error), volume_id=part.volume_id)
-        if trial is None:
+        if copy is None:
             return ProofResult(ProofVerdict.READ if _snapshot(parts[0]).dump else ProofVerdict.RESTORED)
-        return await ServiceStarts(self.tools, trial, restored, self.folder, self.enter).run()
+        return await ServiceStarts(self.tools, copy, restored, self.folder, self.enter).run()
 
     def _reserved_memory(self) -> int:
-        resources = self.order.trial.task.spec.resources if self.order.trial is not None else None
+        resources = self.order.copy.task.spec.resources if self.order.copy is not None else None
         return resources.reservations.memory_bytes if resources is not None and resources.reservations else 0
 
     async def _checked(self, part: Part) -> Access:

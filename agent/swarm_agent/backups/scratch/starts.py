@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from swarm_agent.backups import dump
 from swarm_agent.images.references import image_reference
-from swarm_agent.model.backup.proof_messages import ProofResult, ServiceTrial
+from swarm_agent.model.backup.proof_messages import ProofResult, ServiceCopy
 from swarm_agent.model.backup.proofs import WITHIN_DEFAULT, ProofPhase, ProofVerdict
 from swarm_agent.model.service.container_labels import OWN_LABEL, PROOF
 from swarm_agent.model.service.extensions import start_within
@@ -74,7 +74,7 @@ class ServiceStarts:
     """`restored`: the folders by their volumes' names. They are inside `folder`."""
 
     tools: ProofTools
-    trial: ServiceTrial
+    copy: ServiceCopy
     restored: Mapping[str, Path]
     folder: Path
     enter: Callable[[ProofPhase], None]
@@ -87,7 +87,7 @@ class ServiceStarts:
             result = await self._compare(spec)
         except (EngineRefusal, FilesError, TemplateError, VolumeError) as error:
             reason = f"the service's container cannot be prepared: {error}"
-            is_expected = self.trial.command or self.trial.earlier not in (None, ProofVerdict.RESTORED)
+            is_expected = self.copy.command or self.copy.earlier not in (None, ProofVerdict.RESTORED)
             return ProofResult(ProofVerdict.POSTPONED if is_expected else ProofVerdict.RESTORED, reason)
         return replace(result, output=self._without_secrets(result.output, spec))
 
@@ -97,17 +97,17 @@ class ServiceStarts:
             spec = await self._spec()
             wanted, _health = await self._expectation(spec)
             wait = "until it is healthy, for at most" if wanted.check else "because it has no health check, for"
-            await tell(f"starting a copy of {self.trial.task.service_name}; waiting {wait} {wanted.seconds:.0f} s")
+            await tell(f"starting a copy of {self.copy.task.service_name}; waiting {wait} {wanted.seconds:.0f} s")
             created, result = await self._launch(spec, self.restored, wanted, self.folder / "copy")
         except (FilesError, TemplateError) as error:
             raise VolumeError(f"the service's container cannot be prepared: {error}") from None
         return created, dataclasses.replace(result, output=self._without_secrets(result.output, spec))
 
     def _values(self) -> dict[str, Any]:
-        return templates.context(self.trial.task, self.trial.node, container.HOSTNAME)
+        return templates.context(self.copy.task, self.copy.node, container.HOSTNAME)
 
     async def _spec(self) -> ContainerSpec:
-        task = self.trial.task
+        task = self.copy.task
         spec = templates.expand_spec(task.spec.container_spec or ContainerSpec(), self._values())
         return replace(spec, image=await self.tools.fetch(NeededImage(spec.image, task.registry_auth)))
 
@@ -118,28 +118,28 @@ class ServiceStarts:
             await listings.note(restored, places[name].with_suffix(".before"))
         wanted, health = await self._expectation(spec)
         real = await self._start(spec, self.restored, wanted, self.folder / "real")
-        if (failure := verdicts.without_control(self.trial, real)) is not None:
+        if (failure := verdicts.without_control(self.copy, real)) is not None:
             return failure
         self.enter(ProofPhase.COMPARING)
         seconds = max(CONTROL, CONTROL_FACTOR * real.seconds)
         if real.reach is Reach.RUNS:
             seconds = wanted.seconds  # more time than the real start had would not be fair to the backup
-        again = Expectation(wanted.name, wanted.check, seconds, health if self.trial.command else (), CHECK_SECONDS)
+        again = Expectation(wanted.name, wanted.check, seconds, health if self.copy.command else (), CHECK_SECONDS)
         control = await self._start(spec, places, again, self.folder / "control")
         changes = [
             await listings.changes(name, restored, places[name], places[name].with_suffix(".before"))
             for name, restored in self.restored.items()
         ]
-        return verdicts.judge(self.trial, real, control, changes)
+        return verdicts.judge(self.copy, real, control, changes)
 
     async def _expectation(self, spec: ContainerSpec) -> tuple[Expectation, list[str]]:
         """What the real start must do, and the arguments of the health check."""
         image = await self.tools.engine.get(dict[str, Any], f"/images/{spec.image}/json")
         health, settings = container.health_check(spec, image.get("Config") or {})
-        usual = max(WITHIN_DEFAULT, settings.start_period, start_within(self.trial.task.service_labels))
-        seconds = (self.trial.within or usual) / SECOND
-        if self.trial.command:
-            return Expectation("the command", dump.in_shell(self.trial.command), seconds), health
+        usual = max(WITHIN_DEFAULT, settings.start_period, start_within(self.copy.task.service_labels))
+        seconds = (self.copy.within or usual) / SECOND
+        if self.copy.command:
+            return Expectation("the command", dump.in_shell(self.copy.command), seconds), health
         if not health:
             return Expectation("", (), min(SETTLE, seconds)), health
         patience = max(settings.timeout / SECOND, CHECK_SECONDS)
@@ -155,11 +155,11 @@ class ServiceStarts:
     async def _launch(
         self, spec: ContainerSpec, volumes: Mapping[str, Path], wanted: Expectation, scratch: Path
     ) -> tuple[str, StartResult]:
-        engine, task = self.tools.engine, self.trial.task
+        engine, task = self.tools.engine, self.copy.task
         await asyncio.to_thread(scratch.mkdir)
         contents = await self._contents(spec, scratch)
         own, folders = await asyncio.to_thread(mounts.replacements, spec.mounts, volumes, contents, scratch)
-        secrets, configs = {it.id: it for it in self.trial.secrets}, {it.id: it for it in self.trial.configs}
+        secrets, configs = {it.id: it for it in self.copy.secrets}, {it.id: it for it in self.copy.configs}
         root = confinement(await engine.info())
         if files := plan_files(spec, secrets, configs, self._values()):
             own += await asyncio.to_thread(self.tools.files.write, task.id, files, (root.uid, root.gid))
@@ -177,7 +177,7 @@ class ServiceStarts:
 
     async def _contents(self, spec: ContainerSpec, scratch: Path) -> dict[str, Path]:
         """Copies of the project's files, by image."""
-        copies, task, found = self.tools.contents, self.trial.task, dict[str, Path]()
+        copies, task, found = self.tools.contents, self.copy.task, dict[str, Path]()
         for source in sorted({mounts.image_of(mount, self.restored) for mount in spec.mounts} - {""}):
             await copies.add(task, source, await self.tools.fetch(NeededImage(source)))
             found[source] = scratch / f"content-{len(found)}"
@@ -189,7 +189,7 @@ class ServiceStarts:
         """The store keeps the output, and commands print it."""
         variables = (entry.partition("=") for entry in spec.env)
         hidden = [value for name, _, value in variables if _CONFIDENTIAL.search(name)]
-        for secret in self.trial.secrets:
+        for secret in self.copy.secrets:
             with contextlib.suppress(ValueError):
                 hidden += base64.b64decode(secret.spec.data, altchars=b"-_").decode(errors="replace").splitlines()
         for text in sorted(map(str.strip, hidden), key=len, reverse=True):

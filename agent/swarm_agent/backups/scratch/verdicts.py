@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from swarm_agent.model.backup.backup_labels import VERIFY_COMMAND, VERIFY_START
-from swarm_agent.model.backup.proof_messages import ProofResult, ServiceTrial
+from swarm_agent.model.backup.proof_messages import ProofResult, ServiceCopy
 from swarm_agent.model.backup.proofs import ProofVerdict
 from swarm_agent.model.volume.volume_labels import says_replicated
 from swarm_client.rules.words import format_count, join_names
@@ -51,10 +51,10 @@ class FileChanges:
     created: frozenset[str] = frozenset()  # what it wrote there, and the backup lacks
 
 
-def without_control(trial: ServiceTrial, real: StartResult) -> ProofResult | None:
+def without_control(copy: ServiceCopy, real: StartResult) -> ProofResult | None:
     """The failure that needs no control: the user has chosen the check, or the same service has got further before."""
-    earlier = _REACHED.get(trial.earlier, Reach.ENDED) if trial.earlier is not None else Reach.ENDED
-    if real.fault and trial.command:
+    earlier = _REACHED.get(copy.earlier, Reach.ENDED) if copy.earlier is not None else Reach.ENDED
+    if real.fault and copy.command:
         source = f"; the command is in the label {VERIFY_COMMAND}" if real.reach is Reach.RUNS else ""
         return ProofResult(ProofVerdict.FAILED, real.fault + source, real.output)
     if real.fault and real.reach < earlier:
@@ -62,8 +62,8 @@ def without_control(trial: ServiceTrial, real: StartResult) -> ProofResult | Non
     return None
 
 
-def judge(trial: ServiceTrial, real: StartResult, control: StartResult, changes: Sequence[FileChanges]) -> ProofResult:
-    if real.fault and real.reach < control.reach and not says_replicated(trial.task.service_labels):
+def judge(copy: ServiceCopy, real: StartResult, control: StartResult, changes: Sequence[FileChanges]) -> ProofResult:
+    if real.fault and real.reach < control.reach and not says_replicated(copy.task.service_labels):
         advice = f"if its data needs other hosts, set {VERIFY_COMMAND} or {VERIFY_START}"
         return ProofResult(
             ProofVerdict.FAILED, f"{real.fault}, which does not happen on empty folders; {advice}", real.output
@@ -75,9 +75,9 @@ def judge(trial: ServiceTrial, real: StartResult, control: StartResult, changes:
         verdict = ProofVerdict.STARTED if real.reach is Reach.RUNS else ProofVerdict.RESTORED
         advice = f"it may need the network or the host, see {VERIFY_COMMAND}"
         return ProofResult(verdict, f"{real.fault}, but the backup is not known to be the cause; {advice}", real.output)
-    if doubt := _doubt(trial, real, control, changes):
+    if doubt := _doubt(copy, real, control, changes):
         return ProofResult(ProofVerdict.STARTED, doubt)
-    return ProofResult(ProofVerdict.CHECKED if trial.command else ProofVerdict.HEALTHY)
+    return ProofResult(ProofVerdict.CHECKED if copy.command else ProofVerdict.HEALTHY)
 
 
 def _began_anew(volume: FileChanges) -> bool:
@@ -92,11 +92,11 @@ def _lacks(volume: FileChanges) -> str:
     )
 
 
-def _doubt(trial: ServiceTrial, real: StartResult, control: StartResult, changes: Sequence[FileChanges]) -> str:
+def _doubt(copy: ServiceCopy, real: StartResult, control: StartResult, changes: Sequence[FileChanges]) -> str:
     """Why a start without a fault says nothing about the data."""
     if all(volume.is_empty for volume in changes):
         return "the backup holds no data"
-    if trial.command and control.reach is not Reach.PASSED:
+    if copy.command and control.reach is not Reach.PASSED:
         return ""
     for volume in changes:
         if _began_anew(volume):

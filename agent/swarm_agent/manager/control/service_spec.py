@@ -8,7 +8,7 @@ from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits
 from swarm_agent.model.base import MAX_INT64
 from swarm_agent.model.errors import InvalidArgument, UnknownError, concerning
-from swarm_agent.model.routing import trials
+from swarm_agent.model.routing import answer_checks
 from swarm_agent.model.service import extensions
 from swarm_agent.model.specs import ContainerSpec, EndpointSpec, HealthConfig, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.volume.merged_folders import FILES, files_of
@@ -67,7 +67,7 @@ def _bound_ports(spec: ServiceSpec) -> None:
 def _labels(spec: ServiceSpec, *, job: bool) -> None:
     try:
         extensions.check(spec.labels, job=job)
-        trials.check_label(spec)
+        answer_checks.check_label(spec)
     except ValueError as error:
         raise InvalidArgument(str(error)) from None
 

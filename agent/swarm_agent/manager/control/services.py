@@ -29,7 +29,7 @@ from swarm_agent.model.objects import (
     UpdateStatus,
     Version,
 )
-from swarm_agent.model.routing.trials import begin_check
+from swarm_agent.model.routing.answer_checks import begin_check
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import CRON, bound_ports, publish_addresses
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec

@@ -24,8 +24,8 @@ from swarm_agent.manager.predicates import (
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
 from swarm_agent.model.host.checks import Effect, effect_on
 from swarm_agent.model.objects import Cluster, Node, Service, Task
+from swarm_agent.model.routing.answer_checks import AnswerReport
 from swarm_agent.model.routing.routes import HOST
-from swarm_agent.model.routing.trials import TrialReport
 from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import DEPENDS_ON
 from swarm_agent.model.states import TaskState
@@ -36,6 +36,7 @@ from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Change
 from swarm_client.rules.words import format_count
 
+from .answer_checks import AnswerCheckStep, is_being_checked
 from .constraint_enforcer import affects_placement, plan_enforcement
 from .jobs import plan_job
 from .reaper import reap_removed
@@ -45,7 +46,6 @@ from .service_plan import MAX_PLAN_CHANGES, ServicePlan
 from .services import plan_global, plan_replicated
 from .stop_first import is_unplaceable
 from .tasks import Cause, is_waiting
-from .trials import TrialStep, is_in_trial
 from .update import UpdateMemory
 from .volumes import affected_services
 
@@ -61,19 +61,19 @@ _FILLING = (Cause.SCALE, Cause.NODE, Cause.JOB)
 """Causes of tasks that replace no other task, so nothing waits for them to run."""
 
 
-def plan_service(plan: ServicePlan, memory: UpdateMemory, reports: Mapping[str, TrialReport]) -> None:
+def plan_service(plan: ServicePlan, memory: UpdateMemory, reports: Mapping[str, AnswerReport]) -> None:
     """Plan one reconciliation step for a service of any mode. `reports`: those of the routers, by node id."""
     record_ends(plan)
     reap_removed(plan)
-    trial = TrialStep(plan, reports, memory.since)
+    answers = AnswerCheckStep(plan, reports, memory.since)
     match plan.mode:
         case Mode.REPLICATED:
-            plan_replicated(plan, memory, trial)
+            plan_replicated(plan, memory, answers)
         case Mode.GLOBAL:
-            plan_global(plan, memory, trial)
+            plan_global(plan, memory, answers)
         case Mode.REPLICATED_JOB | Mode.GLOBAL_JOB:
             plan_job(plan)
-    trial.enter_tasks()
+    answers.enter_tasks()
 
 
 def _condition(node: Node) -> tuple[str, Effect]:
@@ -95,7 +95,7 @@ class Orchestrator:
     ) -> None:
         self._store = store
         self._reports = reports or HostReports()
-        self._reports.listen(TrialReport, lambda _: self._wake_trials())
+        self._reports.listen(AnswerReport, lambda _: self._wake_checked())
         self._reporting = Reporting(is_connected, clock)
         self._waiters: dict[str, set[str]] = {}
         """The ids of the services that wait for a dependency, by its name in lower case."""
@@ -147,9 +147,9 @@ class Orchestrator:
             elif change.kind is Cluster and (not old or not new or old.spec.orchestration != new.spec.orchestration):
                 self._services.mark_all(service.id for service in self._store.view().all(Service))
 
-    def _wake_trials(self) -> None:
+    def _wake_checked(self) -> None:
         routed = self._store.view().find(Service, routed="yes")
-        self._services.mark_all(service.id for service in routed if is_in_trial(service))
+        self._services.mark_all(service.id for service in routed if is_being_checked(service))
 
     def _wake_waiters(self, change: Change) -> None:
         """Plan the services whose dependencies this change may meet. Those that still wait register again."""
@@ -163,7 +163,7 @@ class Orchestrator:
 
     def _matters(self, old: Task, new: Task) -> bool:
         """Whether a task change can affect the plan. Progress from ASSIGNED to RUNNING matters only for replacement
-        tasks, for those with volumes, which other slots may wait for, and for routed ones, which may be in a trial."""
+        tasks, for those with volumes, which other slots may wait for, and for routed ones, which may be in a check."""
         if old.desired_state is not new.desired_state:
             return True
         if old.node_id != new.node_id and evicts_tasks(self._store.view().get(Node, new.node_id)):
@@ -218,7 +218,7 @@ class Orchestrator:
                 reap_removed(plan)
             else:
                 memory = self._memory.setdefault(service_id, UpdateMemory(since=self._started))
-                plan_service(plan, memory, self._reports.latest(TrialReport))
+                plan_service(plan, memory, self._reports.latest(AnswerReport))
             used = plan.room
             for need in plan.gate.needs if plan.waits else ():  # now, so that no change after this read is missed
                 self._waiters.setdefault(need.name.lower(), set()).add(service_id)

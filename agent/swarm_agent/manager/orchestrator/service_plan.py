@@ -122,14 +122,14 @@ class ServicePlan:
         return routing(self.service.spec.labels) is not None
 
     @property
-    def is_on_trial(self) -> bool:
-        """The value of `Task.on_trial` for a task with the current spec."""
+    def must_listen(self) -> bool:
+        """The value of `Task.must_listen` for a task with the current spec."""
         return self._is_routed and update_state(self.service) in (UpdatePhase.UPDATING, UpdatePhase.PAUSED)
 
     def create(self, cause: Cause, **fields: Any) -> Task:
         """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
-        task = replace(task, cause=cause.value, on_trial=self.is_on_trial, **fields)
+        task = replace(task, cause=cause.value, must_listen=self.must_listen, **fields)
         if self.gate.needs:
             task = self._gated(task)
         if restart_policy(task.spec).max_attempts:
@@ -153,7 +153,7 @@ class ServicePlan:
             return task
         if any(is_live(other) or not self.is_outdated(other) for other in self._history(task)):
             return task
-        return replace(with_version_of(task, old), cleared=True, on_trial=False)
+        return replace(with_version_of(task, old), cleared=True, must_listen=False)
 
     def _history(self, task: Task) -> list[Task]:
         """The other tasks in the slot of a task that is not stored yet, oldest first."""

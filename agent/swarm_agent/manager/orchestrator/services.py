@@ -21,24 +21,24 @@ from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volume_labels import is_managed
 
+from .answer_checks import AnswerCheckStep
 from .reaper import reap_history
 from .restart import heal, is_rolling_back, updatable
 from .service_plan import ServicePlan
 from .tasks import Cause, SlotKey, by_slot, constraints_of, may_run_on, replicas_of
-from .trials import TrialStep
 from .update import UpdateMemory, check_update_failures, plan_update
 
 
-def plan_replicated(plan: ServicePlan, memory: UpdateMemory, trial: TrialStep) -> None:
+def plan_replicated(plan: ServicePlan, memory: UpdateMemory, answers: AnswerCheckStep) -> None:
     """Plan one reconciliation step for a replicated service."""
-    check_update_failures(plan, lambda: _filled_slots(plan), memory, trial)
+    check_update_failures(plan, lambda: _filled_slots(plan), memory, answers)
     _scale(plan, replicas_of(plan.service))  # a rollback may just have changed it
     if plan.more:
         return
     for tasks in plan.while_room(plan.slots().values()):
         heal(plan, tasks)
     if not plan.more:
-        plan_update(plan, _filled_slots(plan), memory, trial)
+        plan_update(plan, _filled_slots(plan), memory, answers)
         reap_history(plan)
 
 
@@ -80,13 +80,13 @@ def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
     return order[len(order) - count :][::-1]
 
 
-def plan_global(plan: ServicePlan, memory: UpdateMemory, trial: TrialStep) -> None:
+def plan_global(plan: ServicePlan, memory: UpdateMemory, answers: AnswerCheckStep) -> None:
     """Plan one reconciliation step for a global service."""
     nodes: dict[SlotKey, Node] = {node.id: node for node in plan.tx.all(Node)}
     slots = plan.slots()
     ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(key))}
     check_update_failures(
-        plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory, trial
+        plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory, answers
     )
     service = plan.service  # a rollback may just have changed it
     for node_id, tasks in plan.while_room(slots.items()):
@@ -103,7 +103,7 @@ def plan_global(plan: ServicePlan, memory: UpdateMemory, trial: TrialStep) -> No
     for node_id in plan.while_room(node_id for node_id in eligible if node_id not in filled):
         plan.create(Cause.NODE, node_id=node_id)
     if not plan.more:
-        plan_update(plan, {node_id: filled[node_id] for node_id in eligible if node_id in filled}, memory, trial)
+        plan_update(plan, {node_id: filled[node_id] for node_id in eligible if node_id in filled}, memory, answers)
         reap_history(plan)
 
 

@@ -54,7 +54,7 @@ def can_switch(plan: ServicePlan, passed: Iterable[Task], old: Iterable[Task]) -
 
 
 def release_standby(plan: ServicePlan) -> None:
-    """Outside a trial, give the visitors to the tasks that have the service's spec. A version that has failed its trial
+    """Outside a check, give the visitors to the tasks that have the service's spec. A version that has failed its check
     loses all visitors as soon as the rollback has as many tasks; fewer might not bear the load."""
     check, state = plan.service.answer_check, update_state(plan.service)
     has_failed = check is not None and check.state is CheckState.FAILED

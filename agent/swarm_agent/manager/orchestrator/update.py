@@ -21,7 +21,7 @@ Unlike in Swarm, a new task also counts as a failure if it finds no node in time
 minutes by default). Swarm's update waits forever. A start-first task that only its own predecessor keeps from a node
 replaces it stop-first (stop_first.py).
 
-A routed service's new version must also answer (trials.py). Its task counts as running when it gets visitors.
+A routed service's new version must also answer (answer_checks.py). Its task counts as running when it gets visitors.
 
 No slot starts while a dependency is unmet (dependencies.py). A job that has failed for good fails the update.
 
@@ -55,6 +55,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.merged_folders import donors_of
 
+from .answer_checks import AnswerCheckStep
 from .attempts import has_done_its_work
 from .defaults import update_config
 from .dependencies import Wait
@@ -63,7 +64,6 @@ from .service_plan import ServicePlan
 from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
-from .trials import TrialStep
 from .volumes import replaces_in_place, update_obstacle
 
 ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
@@ -83,16 +83,16 @@ class UpdateMemory:
 
 
 def check_update_failures(
-    plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory, trial: TrialStep
+    plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory, answers: AnswerCheckStep
 ) -> None:
-    """Pause the update or roll it back if its trial or too many of its tasks failed. Call this before replacing failed
+    """Pause the update or roll it back if its check or too many of its tasks failed. Call this before replacing failed
     tasks, because a rollback changes the spec of their replacements."""
     _check_tasks(plan, slots, memory)
-    if why := trial.judge():
+    if why := answers.judge():
         config = update_config(plan.service)
         if config.failure_action != "continue":
             _pause_or_roll_back(plan, plan.service.update_status or UpdateStatus(), config, why)
-    trial.release_tasks()
+    answers.release_tasks()
 
 
 def _check_tasks(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory) -> None:
@@ -123,7 +123,7 @@ def _check_tasks(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMe
         _pause_or_roll_back(plan, status, config, next(reversed(memory.failed.values())))
 
 
-def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, trial: TrialStep) -> None:
+def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, answers: AnswerCheckStep) -> None:
     """Plan one step of the update, if any. `slots`: the slots that may be updated, with the tasks that represent them
     (see `restart.updatable`)."""
     status = plan.service.update_status
@@ -156,7 +156,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, trial: Tr
     starting = waiting[: max(0, parallelism - busy)]
     leaving = [task for key in starting for task in slots[key]]
     wait = wait or fault_obstacle(plan, leaving) or update_obstacle(plan, leaving) or None
-    if wait is None and _stops_first(plan, leaving, config.order) and trial.awaits_old_answers():
+    if wait is None and _stops_first(plan, leaving, config.order) and answers.awaits_old_answers():
         wait = f"{WAITING}a router to probe the old version"
     if wait is None:
         for key in plan.while_room(starting):
@@ -175,7 +175,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, trial: Tr
     else:
         # No task was replaced. A rollback still waits for the monitor period, so that users can see why it happened.
         done = parse_rfc3339(update_id) + watch if rollback else plan.now
-    if plan.is_due(done) and trial.conclude(done if made else 0):
+    if plan.is_due(done) and answers.conclude(done if made else 0):
         state = UpdatePhase.ROLLBACK_COMPLETED if rollback else UpdatePhase.COMPLETED
         message = "rollback completed" if rollback else "update completed"
         if why := status.message.partition(STOP_FIRST)[2]:
@@ -328,7 +328,7 @@ def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> 
     stop_first = _stops_first(plan, outdated, order)
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
-        plan.change(ready[-1], update=update_id, on_trial=plan.is_on_trial)
+        plan.change(ready[-1], update=update_id, must_listen=plan.must_listen)
     else:
         state = TaskState.READY if stop_first else TaskState.RUNNING
         plan.create_after(tasks[-1], Cause.UPDATE, desired_state=state, update=update_id)

@@ -10,7 +10,15 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from swarm_agent.model.routing.trials import IN_A_ROW, NO_ANSWER, ProbeReply, Silence, Tally, TaskProbe, TrialFindings
+from swarm_agent.model.routing.answer_checks import (
+    IN_A_ROW,
+    NO_ANSWER,
+    AnswerFindings,
+    ProbeReply,
+    Silence,
+    Tally,
+    TaskProbe,
+)
 from swarm_client.rules.words import format_count
 
 PATIENCE = 5
@@ -46,13 +54,13 @@ class Judgement(NamedTuple):
     evidence: str = ""
 
 
-def merge_findings(reports: Sequence[TrialFindings]) -> TrialFindings:
+def merge_findings(reports: Sequence[AnswerFindings]) -> AnswerFindings:
     """Add up the findings of several routers."""
     replies: dict[str, list[ProbeReply]] = {}
     for report in reports:
         for task_id, of_task in report.replies.items():
             replies.setdefault(task_id, []).extend(of_task)
-    return TrialFindings(
+    return AnswerFindings(
         replies=replies,
         old_replies=[reply for report in reports for reply in report.old_replies],
         new=sum((report.new for report in reports), Tally()),
@@ -70,13 +78,13 @@ def pick_worst(judgements: Iterable[Judgement]) -> Judgement:
     return max(judgements, key=lambda judgement: judgement.verdict, default=Judgement(Verdict.GOOD))
 
 
-def knows_old_version(findings: TrialFindings, probes: Sequence[TaskProbe]) -> bool:
+def knows_old_version(findings: AnswerFindings, probes: Sequence[TaskProbe]) -> bool:
     """Return whether the old version has passed each probe, or has failed it repeatedly."""
     replies = (_pick_reply(findings.old_replies, index) for index in range(len(probes)))
     return all(reply is not None and not 0 < reply.failures < IN_A_ROW for reply in replies)
 
 
-def judge_task(findings: TrialFindings, probes: Sequence[TaskProbe], task_id: str, start_seconds: float) -> Judgement:
+def judge_task(findings: AnswerFindings, probes: Sequence[TaskProbe], task_id: str, start_seconds: float) -> Judgement:
     """Judge a new task by its probes. `start_seconds`: how long its application may take to start."""
     replies = findings.replies.get(task_id, [])
     return pick_worst(
@@ -119,7 +127,7 @@ def _describe_reply(reply: ProbeReply) -> str:
     return "gave no answer" if reply.status == NO_ANSWER else f"answered {reply.status}"
 
 
-def judge_traffic(findings: TrialFindings) -> Judgement:
+def judge_traffic(findings: AnswerFindings) -> Judgement:
     """Compare the shares of failed and of unanswered requests of the new and the old version."""
     failures, silence = _judge_failures(findings), findings.new_silence
     if not silence.unanswered or silence.unanswered < MIN_SILENT_SHARE * silence.sent:
@@ -137,7 +145,7 @@ def _judge_silence(new: Silence, old: Silence) -> Verdict:
     return Verdict.WORSE if is_common and _bound_chance(abandoned, usual) < MAX_CHANCE else Verdict.DOUBTFUL
 
 
-def _judge_failures(findings: TrialFindings) -> Judgement:
+def _judge_failures(findings: AnswerFindings) -> Judgement:
     excused = min(findings.excused, findings.new.failed)
     new = findings.new - Tally(excused, excused)
     old = findings.before + findings.old
@@ -159,7 +167,7 @@ def _exceeds(new: Tally, old: Tally) -> bool:
     return new.share >= max(MIN_SHARE, MIN_FACTOR * old.share)
 
 
-def _only_old_fails_probe(findings: TrialFindings) -> bool:
+def _only_old_fails_probe(findings: AnswerFindings) -> bool:
     """Return whether the old version fails a probe that the new one has passed, as after a migration."""
     passed = {reply.probe for replies in findings.replies.values() for reply in replies if reply.has_passed}
     return any(reply.failures and reply.status != NO_ANSWER and reply.probe in passed for reply in findings.old_replies)

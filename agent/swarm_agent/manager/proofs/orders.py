@@ -13,7 +13,7 @@ from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.backup.backup_labels import proof_plan_of
 from swarm_agent.model.backup.backup_messages import Mirroring, Part
 from swarm_agent.model.backup.backups import CLUSTER, BackupState, Job, JobAction
-from swarm_agent.model.backup.proof_messages import ProofOrder, ProofOrders, ServiceTrial
+from swarm_agent.model.backup.proof_messages import ProofOrder, ProofOrders, ServiceCopy
 from swarm_agent.model.backup.proofs import ProofRun, ProofSource, ProofState
 from swarm_agent.model.objects import Config, Node, NodeDescription, Secret, Service
 from swarm_agent.model.specs import ContainerSpec
@@ -37,7 +37,7 @@ def order_of(view: Reader, state: ProofState, run: ProofRun) -> ProofOrder:
     return ProofOrder(
         id=run.id,
         parts=[_part(view, run, source) for source in run.sources],
-        trial=build_trial(view, state, run, service) if service is not None else None,
+        copy=describe_copy(view, state, run, service) if service is not None else None,
         spare=measure_next_backup(view, run.node_id),
     )
 
@@ -66,10 +66,10 @@ def _part(view: Reader, run: ProofRun, source: ProofSource) -> Part:
     )
 
 
-def build_trial(view: Reader, state: ProofState, run: ProofRun, service: Service) -> ServiceTrial:
+def describe_copy(view: Reader, state: ProofState, run: ProofRun, service: Service) -> ServiceCopy:
     spec, plan = service.spec.task_template.container_spec or ContainerSpec(), proof_plan_of(service.spec.labels)
     proven, node = state.proven, view.get(Node, run.node_id)
-    return ServiceTrial(
+    return ServiceCopy(
         task=replace(new_task(service, run.id, run.started_at), slot=run.slot, node_id=run.node_id, endpoint=None),
         node=Node(id=run.node_id, description=node.description if node is not None else NodeDescription()),
         secrets=list(filter(None, (view.get(Secret, it.secret_id) for it in spec.secrets))),

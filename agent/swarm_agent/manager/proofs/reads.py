@@ -91,8 +91,8 @@ def plan_exec(view: Reader, order: ReadOrder, service: Service, slot: int, now: 
     for node in _choose_hosts(view, order.sources, {it.id: _find_objection(service, it) for it in view.all(Node)}):
         run = ProofRun(id=order.id, node_id=node.id, started_at=now, slot=slot)
         # A proof's command tests the data. This user may be looking for the backup in which the data is still there.
-        trial = replace(orders.build_trial(view, ProofState(id=order.id), run, service), command="")
-        plan.append((node, replace(order, trial=trial, spare=orders.measure_next_backup(view, node.id))))
+        copy = replace(orders.describe_copy(view, ProofState(id=order.id), run, service), command="")
+        plan.append((node, replace(order, copy=copy, spare=orders.measure_next_backup(view, node.id))))
     return plan
 
 

@@ -12,7 +12,7 @@ from .backup_messages import Part
 from .proofs import ProofPhase, ProofVerdict
 
 
-class ServiceTrial(msgspec.Struct, frozen=True, kw_only=True):
+class ServiceCopy(msgspec.Struct, frozen=True, kw_only=True):
     """The service that starts on the restored files. `task` is never stored, and has the proof's id."""
 
     task: Task
@@ -29,7 +29,7 @@ class ProofOrder(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     parts: list[Part]
-    trial: ServiceTrial | None = None
+    copy: ServiceCopy | None = msgspec.field(default=None, name="trial")
     spare: int = 0  # bytes that must stay free for the host's next backup
 
 

@@ -20,7 +20,7 @@ from swarm_agent.model.base import Object, always
 
 from .backup_messages import Access
 from .backups import Snapshot
-from .proof_messages import ServiceTrial
+from .proof_messages import ServiceCopy
 
 
 class BackupReadRequest(Object, frozen=True):
@@ -84,12 +84,12 @@ class ReadSource(msgspec.Struct, frozen=True):
 
 
 class ReadOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """What a manager asks of a host, as msgpack. Only an exec has several sources, a `trial` and a `command`."""
+    """What a manager asks of a host, as msgpack. Only an exec has several sources, a `copy` and a `command`."""
 
     id: str
     action: ReadAction
     sources: list[ReadSource]
     path: str = ""
-    trial: ServiceTrial | None = None
+    copy: ServiceCopy | None = msgspec.field(default=None, name="trial")
     command: dict[str, Any] = {}
     spare: int = 0  # bytes that must stay free for the host's next backup

@@ -28,7 +28,7 @@ _D_FAMILY = 11
 _IPV4 = struct.pack("=H", socket.AF_INET)
 _REPLACE_CODES = {_NEW_SERVICE: _SET_SERVICE, _NEW_DEST: _SET_DEST}
 TABLES = ("services", "destinations", "timeouts")  # fields of KernelState
-_TRIAL_MARK = VIP_BIT  # number 0, which no frontend has
+_TEST_MARK = VIP_BIT  # number 0, which no frontend has
 
 
 def is_ours(mark: int) -> bool:
@@ -100,7 +100,7 @@ def execute(operations: Sequence[Change]) -> list[OSError | None]:
 def available(load: bool = True) -> str:
     """Why IPVS is unusable, or "" if a test service can be created. `load`: try to load the kernel module."""
     try:
-        refused, _ = execute([Set("services", _TRIAL_MARK, "rr"), Remove("services", _TRIAL_MARK)])
+        refused, _ = execute([Set("services", _TEST_MARK, "rr"), Remove("services", _TEST_MARK)])
     except FileNotFoundError:
         if load:
             with suppress(OSError, subprocess.TimeoutExpired):

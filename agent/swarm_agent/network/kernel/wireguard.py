@@ -37,7 +37,7 @@ _IFNAME, _PRIVATE_KEY, _PUBLIC_KEY, _LISTEN_PORT, _PEERS = 2, 3, 4, 6, 8
 _PEER_KEY, _PEER_FLAGS, _PEER_ENDPOINT, _PEER_KEEPALIVE, _PEER_HANDSHAKE, _PEER_ALLOWED = 1, 3, 4, 5, 6, 9
 _ALLOWED_FAMILY, _ALLOWED_ADDRESS, _ALLOWED_LENGTH = 1, 2, 3
 _REMOVE, _REPLACE_ALLOWED = 1, 2
-_TRIAL_LINK = "swseal-try"
+_TEST_LINK = "swseal-try"
 KEY_SIZE = 32
 KERNEL, PROGRAM = "kernel", "wireguard-go"
 KEEPALIVE = 25
@@ -95,14 +95,14 @@ def _kernel_lacks() -> str:
         return ""
     with NetlinkSocket() as kernel:
         try:
-            links.add_link(kernel, _TRIAL_LINK, "wireguard")
+            links.add_link(kernel, _TEST_LINK, "wireguard")
         except OSError as error:
             if error.errno == errno.EOPNOTSUPP:
                 return "this host's kernel has no WireGuard"
             if error.errno != errno.EEXIST:
                 return f"WireGuard: {error.strerror}"
-        if links.index_of(_TRIAL_LINK):
-            links.remove_link(kernel, _TRIAL_LINK)
+        if links.index_of(_TEST_LINK):
+            links.remove_link(kernel, _TEST_LINK)
     return ""
 
 

@@ -1,6 +1,6 @@
 import pytest
 
-from tests.unit.proofs.bench import ProofBench
+from tests.unit.backups.scratch.bench import ProofBench
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.status.deployments import LONGEST, NEWEST
 from swarm_agent.status.tracker import OverviewTracker
-from tests.unit.overview.test_tracker import World
+from tests.unit.status.test_tracker import World
 
 
 async def test_the_page_follows_a_deployment() -> None:

@@ -1,7 +1,7 @@
-"""What the leader and the routers tell each other about a *trial*: the check of a new version's answers.
+"""What the leader and the routers tell each other about the *answer check* of a new version.
 
 The leader names the tasks to probe, and those that must get no visitors. Routers report only what they have seen, as
-numbers. The leader decides (manager/orchestrator/trials.py).
+numbers. The leader decides (manager/orchestrator/answer_checks.py).
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class TaskProbe(Object, frozen=True):
     named: bool = False  # the user has chosen the path
 
 
-class TrialOrder(Object, frozen=True):
+class AnswerCheckOrder(Object, frozen=True):
     """The order to probe the `new` tasks of a service. With `counts`, the router also counts the visitors' requests,
     and repeats the probes that have passed."""
 
@@ -91,24 +91,24 @@ class Silence(Object, frozen=True):
         return Silence(self.sent + other.sent, self.unanswered + other.unanswered, self.abandoned + other.abandoned)
 
 
-class TrialFindings(Object, frozen=True):
-    """What routers have seen in one trial."""
+class AnswerFindings(Object, frozen=True):
+    """What routers have seen in one check."""
 
     replies: dict[str, list[ProbeReply]] = {}  # of the new tasks, by id
     old_replies: list[ProbeReply] = []
     new: Tally = Tally()
-    old: Tally = Tally()  # during the trial
+    old: Tally = Tally()  # during the check
     before: Tally = Tally()  # the old tasks' recent past
     excused: Count = 0  # failures of `new` on paths that are not known to have worked
     burst: Tally = Tally()  # the worst few seconds of `new`, without the excused failures
     new_silence: Silence = Silence()
-    old_silence: Silence = Silence()  # at the trial's start
+    old_silence: Silence = Silence()  # at the check's start
 
 
-class TrialOrders(SessionMessage, frozen=True, tag="trials"):
-    """To a router: all trials, and the ids of the tasks that must get no visitors."""
+class AnswerCheckOrders(SessionMessage, frozen=True, tag="trials"):
+    """To a router: all checks, and the ids of the tasks that must get no visitors."""
 
-    trials: tuple[TrialOrder, ...] = ()
+    answer_checks: tuple[AnswerCheckOrder, ...] = msgspec.field(default=(), name="trials")
     standby: tuple[str, ...] = ()
 
     @property
@@ -116,10 +116,10 @@ class TrialOrders(SessionMessage, frozen=True, tag="trials"):
         return levels.V0_8
 
 
-class TrialReport(SessionMessage, frozen=True, tag="trial-report"):
-    """From a router: its findings by `TrialOrder.id`."""
+class AnswerReport(SessionMessage, frozen=True, tag="trial-report"):
+    """From a router: its findings by `AnswerCheckOrder.id`."""
 
-    findings: dict[str, TrialFindings] = {}
+    findings: dict[str, AnswerFindings] = {}
 
     @property
     def needs(self) -> int:
@@ -155,7 +155,7 @@ def asks_to_switch_at_once(spec: ServiceSpec) -> bool:
 
 
 def begin_check(spec: ServiceSpec, now: str, *, never_worked: bool = False) -> AnswerCheck | None:
-    """Return the first state of a trial of this spec; None if the spec asks for no trial."""
+    """Return the first state of a check of this spec; None if the spec asks for no check."""
     wanted, at_once = routing(spec.labels), asks_to_switch_at_once(spec)
     if wanted is None or not wanted.listeners:
         return None
@@ -163,8 +163,8 @@ def begin_check(spec: ServiceSpec, now: str, *, never_worked: bool = False) -> A
     return AnswerCheck(started_at=now, at_once=at_once, never_worked=never_worked) if is_asked_for else None
 
 
-def trial_id(service: Service) -> str:
-    """Return the id of the service's latest trial."""
+def check_id(service: Service) -> str:
+    """Return the id of the service's latest check."""
     return f"{service.id}@{service.answer_check.started_at if service.answer_check else ''}"
 
 

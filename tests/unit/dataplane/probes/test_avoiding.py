@@ -13,8 +13,8 @@ from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.network.report import Reporter
 from swarm_agent.router import plan as router
-from tests.unit.dns import tables as dns
-from tests.unit.dns.test_zones import addresses
+from tests.unit.dataplane.dns import tables as dns
+from tests.unit.dataplane.dns.test_zones import addresses
 from tests.unit.network.test_plan import FACTS, HOSTS, INGRESS, WEB, row
 
 FAR, NEAR, VIP = "10.0.0.5", "10.0.0.6", "10.0.0.9"

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.dataplane.dns.answers import ZoneView
 from swarm_agent.dataplane.dns.zones import Directory, build
-from tests.unit.dns.tables import NETWORKS, row
+from tests.unit.dataplane.dns.tables import NETWORKS, row
 
 
 def resolve(rows, source, name):

@@ -14,7 +14,7 @@ from swarm_agent.dataplane.dns.messages import Question, aged, lifetime, make_an
 from swarm_agent.dataplane.dns.server import Responder
 from swarm_agent.dataplane.dns.zones import Directory, build
 from swarm_agent.model.network.rows import PortRow
-from tests.unit.dns.tables import NETWORKS, row
+from tests.unit.dataplane.dns.tables import NETWORKS, row
 
 HTTP = (PortRow("tcp", 8080, 80, "ingress", "http"),)
 ROWS = [

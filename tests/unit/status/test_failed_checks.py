@@ -15,7 +15,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.node import cluster_metrics
 from swarm_agent.status.notifications.messages import write
-from tests.unit.overview.test_tracker import World
+from tests.unit.status.test_tracker import World
 
 
 def problems_after(world, seconds):

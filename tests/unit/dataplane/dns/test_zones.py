@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.dataplane.dns.answers import ZoneView
 from swarm_agent.dataplane.dns.zones import Directory, build
 from swarm_agent.model.network.rows import PortRow
-from tests.unit.dns.tables import NETWORKS, network, row
+from tests.unit.dataplane.dns.tables import NETWORKS, network, row
 
 
 def directory(*rows, networks=NETWORKS, owner="node1", previous=None):

@@ -7,7 +7,7 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.specs import ContainerSpec, HealthConfig, Replicated, ReplicatedJob, ServiceMode
 from swarm_agent.model.states import TaskState
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 NAME = "customerportal"
 PASSWORD = "hunter2"

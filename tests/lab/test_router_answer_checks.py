@@ -4,16 +4,16 @@ import asyncio
 
 import pytest
 
-from swarm_agent.model.routing.route_rules import RouteRules
-from swarm_agent.model.routing.trials import (
+from swarm_agent.model.routing.answer_checks import (
     NO_ANSWER,
+    AnswerCheckOrder,
+    AnswerCheckOrders,
+    AnswerFindings,
     Silence,
     Tally,
     TaskProbe,
-    TrialFindings,
-    TrialOrder,
-    TrialOrders,
 )
+from swarm_agent.model.routing.route_rules import RouteRules
 from tests.support.router_rig import SHOP, haproxy, idle, rig, route
 from tests.support.waiting import until
 
@@ -21,12 +21,12 @@ __all__ = ["haproxy", "idle", "rig"]
 
 
 def order(rig, *standby, path="/", new=("b",), old=("a",)):
-    trial = TrialOrder("trial", "shop", (TaskProbe(SHOP.target, "shop.test", path),), new, old, counts=True)
-    rig.router.trials.order(TrialOrders(trials=(trial,), standby=standby))
+    order = AnswerCheckOrder("trial", "shop", (TaskProbe(SHOP.target, "shop.test", path),), new, old, counts=True)
+    rig.router.answer_checks.order(AnswerCheckOrders(answer_checks=(order,), standby=standby))
 
 
 def findings(rig):
-    return rig.findings.get("trial", TrialFindings())
+    return rig.findings.get("trial", AnswerFindings())
 
 
 def statuses(rig):

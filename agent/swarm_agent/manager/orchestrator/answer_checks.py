@@ -1,11 +1,11 @@
-"""Runs the *trial* of a routed service's new version: its tasks must answer, and fail no more requests than the old.
+"""Runs the *answer check* of a new version: its tasks must answer, and fail no more requests than the old.
 
     checking ──> passed    the update has completed, or the tasks of a new service have answered
              └─> failed    the update's failure action follows
     failed ────> passed    only with `rechecks`: no better version was known, and the tasks answer now
 
 The store has the state (`Service.answer_check`, `Task.standby`), and the routers have the findings. So a new leader
-continues a trial. A change of the spec ends it (control/services.py). No wait for a router is endless.
+continues a check. A change of the spec ends it (control/services.py). No wait for a router is endless.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import UpdatePhase, is_running, serving_routers, update_state
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import AnswerCheck, CheckState, FeatureLevel, Service, Task
-from swarm_agent.model.routing.trials import (
+from swarm_agent.model.routing.answer_checks import (
     PROBE_TIMEOUT,
-    TrialFindings,
-    TrialReport,
+    AnswerFindings,
+    AnswerReport,
     asks_to_switch_at_once,
     begin_check,
+    check_id,
     checks_answers,
     list_probes,
-    trial_id,
 )
 from swarm_agent.model.service.extensions import START_WITHIN_COMPOSE, start_within
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -41,12 +41,12 @@ from .verdicts import Judgement, Verdict
 from .volumes import replaces_in_place
 
 ROUTER_WAIT = 3 * PROBE_TIMEOUT * SECOND
-"""How long a trial waits for a router's result before it goes on without."""
+"""How long a check waits for a router's result before it goes on without."""
 LONGER_WATCH = 30 * SECOND
 """How much longer an update is watched while its failed requests allow no verdict."""
 
 
-def is_in_trial(service: Service) -> bool:
+def is_being_checked(service: Service) -> bool:
     """Return whether routers are to probe the service's tasks."""
     check = service.answer_check
     if check is None or update_state(service) not in ("", UpdatePhase.UPDATING, UpdatePhase.COMPLETED):
@@ -54,19 +54,19 @@ def is_in_trial(service: Service) -> bool:
     return check.state is CheckState.CHECKING or check.rechecks
 
 
-class TrialStep:
-    """The trial's part of one plan. `reports`: the routers' by node id. `since`: when this manager began to lead."""
+class AnswerCheckStep:
+    """The check's part of one plan. `reports`: the routers' by node id. `since`: when this manager began to lead."""
 
-    def __init__(self, plan: ServicePlan, reports: Mapping[str, TrialReport], since: int) -> None:
+    def __init__(self, plan: ServicePlan, reports: Mapping[str, AnswerReport], since: int) -> None:
         self._plan, self._reports, self._since = plan, reports, since
 
     def judge(self) -> str:
-        """Begin an update's trial, and give visitors to the tasks that have passed. Returns why the update must fail,
+        """Begin an update's check, and give visitors to the tasks that have passed. Returns why the update must fail,
         or "". Call this before the other steps."""
         plan = self._plan
         if plan.service.answer_check is None and self._is_wanted() and standby.split_versions(plan)[1]:
             self._begin()
-        if not is_in_trial(plan.service):
+        if not is_being_checked(plan.service):
             return ""
         new, old = standby.split_versions(plan)
         if self._is_updating(old):
@@ -75,12 +75,12 @@ class TrialStep:
         return ""
 
     def release_tasks(self) -> None:
-        """End the standby of tasks that no trial holds back any more. Call this after a rollback may have begun."""
-        if not is_in_trial(self._plan.service) or self._check.rechecks:
+        """End the standby of tasks that no check holds back any more. Call this after a rollback may have begun."""
+        if not is_being_checked(self._plan.service) or self._check.rechecks:
             standby.release_standby(self._plan)
 
     def enter_tasks(self) -> None:
-        """Begin the trial of a service's first tasks, and hold back an update's. Call this after the other steps."""
+        """Begin the check of a service's first tasks, and hold back an update's. Call this after the other steps."""
         plan = self._plan
         if plan.service.answer_check is None and not (plan.created and self._is_wanted()):
             return
@@ -89,7 +89,7 @@ class TrialStep:
         are_first = created == new and any(task.cause in (Cause.SCALE, Cause.NODE, Cause.UPDATE) for task in created)
         if plan.service.answer_check is None and are_first:
             self._begin()
-        is_open = is_in_trial(plan.service)
+        is_open = is_being_checked(plan.service)
         if is_open and not new and not old and not plan.more:
             plan.change_service(answer_check=None)
         elif (is_open and self._is_updating(old)) or self._has_paused_update():
@@ -98,16 +98,16 @@ class TrialStep:
 
     def awaits_old_answers(self) -> bool:
         """Return whether old tasks must keep running, because no router has probed them yet."""
-        if not is_in_trial(self._plan.service) or not any(map(is_running, standby.split_versions(self._plan)[1])):
+        if not is_being_checked(self._plan.service) or not any(map(is_running, standby.split_versions(self._plan)[1])):
             return False
         is_known = verdicts.knows_old_version(self._findings, list_probes(self._plan.service))
         return not is_known and not self._has_waited(parse_rfc3339(self._check.started_at))
 
     def conclude(self, watched_until: int) -> bool:
-        """End the trial, now that the update's monitor period is over. Returns False if it needs more time.
+        """End the check, now that the update's monitor period is over. Returns False if it needs more time.
         `watched_until` is 0 if the update has replaced no task."""
         plan = self._plan
-        if not is_in_trial(plan.service) or self._check.rechecks:
+        if not is_being_checked(plan.service) or self._check.rechecks:
             return True
         running = list(filter(is_running, standby.split_versions(plan)[0]))
         traffic = verdicts.judge_traffic(self._findings)
@@ -225,11 +225,11 @@ class TrialStep:
             self._plan.change_service(answer_check=changed)
 
     @cached_property
-    def _by_router(self) -> list[TrialFindings | None]:
+    def _by_router(self) -> list[AnswerFindings | None]:
         """The findings of each router that serves. Other nodes have no say."""
-        reports = (self._reports.get(node.id, TrialReport()) for node in serving_routers(self._plan.tx))
-        return [report.findings.get(trial_id(self._plan.service)) for report in reports]
+        reports = (self._reports.get(node.id, AnswerReport()) for node in serving_routers(self._plan.tx))
+        return [report.findings.get(check_id(self._plan.service)) for report in reports]
 
     @cached_property
-    def _findings(self) -> TrialFindings:
+    def _findings(self) -> AnswerFindings:
         return verdicts.merge_findings([findings for findings in self._by_router if findings is not None])

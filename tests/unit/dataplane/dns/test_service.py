@@ -15,7 +15,7 @@ from swarm_agent.model.objects import Network
 from swarm_agent.model.specs import IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.system import activation
 from tests.support.waiting import until
-from tests.unit.dns.sockets import Resolver, ask, ask_stream, saying
+from tests.unit.dataplane.dns.sockets import Resolver, ask, ask_stream, saying
 from tests.unit.ports import free_port
 
 OWN = {"n1": "127.71.1.2/24", "n2": "127.71.2.2/24"}

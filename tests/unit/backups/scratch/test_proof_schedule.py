@@ -57,7 +57,7 @@ async def test_the_host_with_the_second_copy_proves_a_backup_each_week(bench):
     await bench.wait(7 * DAY - MINUTE)
     assert bench.proofs().run is None
     await bench.wait(MINUTE)
-    assert bench.proof_orders("host3").orders[0].trial.earlier == "healthy"
+    assert bench.proof_orders("host3").orders[0].copy.earlier == "healthy"
 
 
 @pytest.mark.parametrize(

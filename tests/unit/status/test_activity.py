@@ -9,8 +9,8 @@ from swarm_agent.status.tracker import OverviewTracker
 from swarm_cli.cluster.screen import row
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
-from tests.unit.overview.kit import NOW
-from tests.unit.overview.portal import job, project, stopped, without_tasks
+from tests.unit.status.kit import NOW
+from tests.unit.status.portal import job, project, stopped, without_tasks
 
 GLOBAL = msgspec.convert({"Global": {}}, ServiceMode)
 

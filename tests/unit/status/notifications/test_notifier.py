@@ -18,7 +18,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.status.notifications.notifier import Notifier
 from tests.memory_store import memory_store
 from tests.sim import virtual_time
-from tests.unit.overview import kit
+from tests.unit.status import kit
 
 MAIL, CHAT, BEAT = "mailto://mail.test", "json://chat.test", "https://beat.test/ping"
 

@@ -3,7 +3,7 @@
 import pytest
 
 from swarm_agent.backups.scratch.verdicts import FileChanges, Reach, StartResult, judge, without_control
-from swarm_agent.model.backup.proof_messages import ServiceTrial
+from swarm_agent.model.backup.proof_messages import ServiceCopy
 from swarm_agent.model.backup.proofs import ProofVerdict
 from swarm_agent.model.objects import Node, Task
 
@@ -17,7 +17,7 @@ COMMAND = {"command": "query"}
 
 
 @pytest.mark.parametrize(
-    ("real", "control", "changes", "trial", "verdict"),
+    ("real", "control", "changes", "copy", "verdict"),
     [
         (PASSED, PASSED, USED, {}, "healthy"),
         (PASSED, ENDED, IGNORED, {}, "healthy"),
@@ -46,8 +46,8 @@ COMMAND = {"command": "query"}
         (ENDED, ENDED, USED, {"earlier": ProofVerdict.STARTED}, "failed"),
     ],
 )
-def test_a_verdict_says_only_what_the_starts_have_shown(real, control, changes, trial, verdict):
-    trial = ServiceTrial(**{"task": Task(), "node": Node(), **trial})
-    result = without_control(trial, real) or judge(trial, real, control, [changes])
+def test_a_verdict_says_only_what_the_starts_have_shown(real, control, changes, copy, verdict):
+    copy = ServiceCopy(**{"task": Task(), "node": Node(), **copy})
+    result = without_control(copy, real) or judge(copy, real, control, [changes])
     assert result.verdict == verdict
     assert bool(result.reason) == (verdict not in ("healthy", "checked"))

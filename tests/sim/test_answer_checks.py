@@ -7,10 +7,10 @@ import pytest
 
 from swarm_agent.manager.control.services import pause_update
 from swarm_agent.model import levels
-from swarm_agent.model.routing.trials import NO_ANSWER, Tally, TrialFindings, TrialReport, trial_id
+from swarm_agent.model.routing.answer_checks import NO_ANSWER, AnswerFindings, AnswerReport, Tally, check_id
 from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
 
-from .trial_world import ABANDONED, AT_ONCE, HANGS, LABELS, ROLLING, STOP_FIRST, now, with_site
+from .answer_check_world import ABANDONED, AT_ONCE, HANGS, LABELS, ROLLING, STOP_FIRST, now, with_site
 
 CHECK = "swarm.update.check"
 in_each_order = pytest.mark.parametrize("config", [ROLLING, AT_ONCE, STOP_FIRST], ids=["rolling", "once", "stop"])
@@ -291,8 +291,8 @@ async def test_a_node_that_is_no_router_has_no_say(site):
     await site.create()
     await site.change("v2")
     await asyncio.sleep(1)
-    forged = {trial_id(site.w.service(site.id)): TrialFindings(new=Tally(900, 900))}
-    site.w.reports.add(site.w.node_ids[2], TrialReport(findings=forged))
+    forged = {check_id(site.w.service(site.id)): AnswerFindings(new=Tally(900, 900))}
+    site.w.reports.add(site.w.node_ids[2], AnswerReport(findings=forged))
     assert await site.settle() == "completed"
 
 

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from swarm_agent.model.times import SECOND
 from swarm_agent.status.notifications.alerts import AlertWatch
 from swarm_agent.status.schema import OffsiteRow, ProofRow
-from tests.unit.overview import kit
-from tests.unit.overview.kit import DAY, HOUR, NOW
-from tests.unit.overview.test_volumes_and_routes import problems, world  # noqa: F401
+from tests.unit.status import kit
+from tests.unit.status.kit import DAY, HOUR, NOW
+from tests.unit.status.test_volumes_and_routes import problems, world  # noqa: F401
 
 # ruff: noqa: F811
 

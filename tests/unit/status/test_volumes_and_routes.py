@@ -25,8 +25,8 @@ from swarm_cli.cluster.screen import plain
 from tests.memory_store import memory_store
 from tests.prometheus import samples
 from tests.unit.api.kit import make_node
-from tests.unit.overview import kit
-from tests.unit.overview.kit import DAY, HOUR, NOW
+from tests.unit.status import kit
+from tests.unit.status.kit import DAY, HOUR, NOW
 
 HOST1, HOST2 = make_node("n1", "host1", role="manager"), make_node("n2", "host2")
 

@@ -16,23 +16,27 @@ async def routed(w, **fields):
 
 
 @simulated
-async def test_first_tasks_and_restarts_are_not_on_trial(w):
+async def test_first_tasks_and_restarts_need_not_listen(w):
     service = await routed(w)
     await w.set_image(service, "good:2")
     await updated(w, service)
     (task,) = w.running(service)
     await w.hosts[task.node_id].kill(task.id)
     await asyncio.sleep(60)
-    assert {one.cause: one.on_trial for one in w.tasks(service)} == {"scale": False, "update": True, "restart": False}
+    assert {one.cause: one.must_listen for one in w.tasks(service)} == {
+        "scale": False,
+        "update": True,
+        "restart": False,
+    }
 
 
 @simulated
-async def test_a_paused_update_stays_on_trial_and_its_rollback_does_not(w):
+async def test_the_tasks_of_a_paused_update_must_listen_and_those_of_its_rollback_need_not(w):
     service = await routed(w, update_config=update_config(failure_action="pause"))
     await w.set_image(service, "crash")
     await updated(w, service, "paused")
     await asyncio.sleep(20)
-    assert {one.on_trial for one in w.tasks(service) if one.cause == "restart"} == {True}
+    assert {one.must_listen for one in w.tasks(service) if one.cause == "restart"} == {True}
     await w.roll_back(service)
     await updated(w, service, "rollback_completed")
-    assert [one.on_trial for one in w.running(service)] == [False]
+    assert [one.must_listen for one in w.running(service)] == [False]

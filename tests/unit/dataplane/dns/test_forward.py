@@ -14,7 +14,7 @@ from swarm_agent.dataplane.dns import forward
 from swarm_agent.dataplane.dns.forward import Forwarder, host_resolvers
 from swarm_agent.dataplane.dns.messages import read_question
 from swarm_agent.system.resolvers import nameservers, of_engine
-from tests.unit.dns.sockets import Resolver, saying, silent
+from tests.unit.dataplane.dns.sockets import Resolver, saying, silent
 
 FIRST, SECOND, NOBODY = "127.0.54.1", "127.0.54.2", "127.0.54.3"
 

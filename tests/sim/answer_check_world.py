@@ -1,4 +1,4 @@
-"""Routers and visitors for the simulated cluster. The routers' trials are the real ones; HAProxy is a few counters."""
+"""Routers and visitors for the simulated cluster. The routers' checks are the real ones; HAProxy is a few counters."""
 
 import asyncio
 import functools
@@ -10,14 +10,14 @@ from unittest import mock
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.services import with_new_spec
-from swarm_agent.manager.routes.trial_orders import FEED
+from swarm_agent.manager.routes.answer_check_orders import FEED
 from swarm_agent.model import levels
 from swarm_agent.model.objects import FeatureLevel, Network, Node, Service
+from swarm_agent.model.routing.answer_checks import AnswerReport, Silence, Tally
 from swarm_agent.model.routing.route_messages import RouterReport
 from swarm_agent.model.routing.router_state import RouterState
-from swarm_agent.model.routing.trials import Silence, Tally, TrialReport
 from swarm_agent.model.specs import ContainerSpec, NetworkSpec
-from swarm_agent.router import trials
+from swarm_agent.router import answer_checks
 from swarm_agent.router.plan import Server
 
 from .orchestration_world import update_config, world
@@ -38,25 +38,25 @@ class Router:
     def __init__(self, site, node_id):
         self.site, self.node_id = site, node_id
         self.connected = True
-        self.report = TrialReport()
-        self.trials = trials.Trials(self, self.publish, lambda: None)
+        self.report = AnswerReport()
+        self.answer_checks = answer_checks.AnswerChecks(self, self.publish, lambda: None)
         self._silences = defaultdict(Silence)
         self._growth, self._paths = defaultdict(Tally), defaultdict(Tally)
 
     def publish(self, report):
         self.report, reports = report, self.site.w.reports
-        if self.connected and reports.latest(TrialReport).get(self.node_id) != report:
+        if self.connected and reports.latest(AnswerReport).get(self.node_id) != report:
             reports.add(self.node_id, report)
 
     def follow(self, changes):
         view = self.site.w.store.view()
         if self.connected and FEED.is_affected_by(view, changes):
-            self.trials.order(FEED.compute(view, view.get(Node, self.node_id)))
-        self.trials.advance({self.site.id: self.site.servers})
+            self.answer_checks.order(FEED.compute(view, view.get(Node, self.node_id)))
+        self.answer_checks.advance({self.site.id: self.site.servers})
 
     def visit(self, path):
         """The image and the status of the answer. None: the request would wait for a task."""
-        if not (servers := self.trials.standby.select(self.site.servers)):
+        if not (servers := self.answer_checks.standby.select(self.site.servers)):
             return None
         task_id = self.site.w.rng.choice(servers).task_id
         status = self.site.answer(task_id, path)
@@ -69,7 +69,7 @@ class Router:
 
     async def read_counters(self):
         growth, self._growth = self._growth, defaultdict(Tally)
-        self.trials.count({server.task_id: growth[server.task_id] for server in self.site.servers})
+        self.answer_checks.count({server.task_id: growth[server.task_id] for server in self.site.servers})
         return self._silences
 
     async def read_failing_paths(self):
@@ -169,7 +169,7 @@ class Site:
         view = self.w.store.view()
         for router in self.routers:
             router.connected = True
-            router.trials.order(FEED.compute(view, view.get(Node, router.node_id)))
+            router.answer_checks.order(FEED.compute(view, view.get(Node, router.node_id)))
 
     @property
     def check(self):
@@ -178,7 +178,9 @@ class Site:
     @property
     def serving(self):
         """The images of the tasks that get visitors."""
-        return sorted(self.images[server.task_id] for server in self.routers[0].trials.standby.select(self.servers))
+        return sorted(
+            self.images[server.task_id] for server in self.routers[0].answer_checks.standby.select(self.servers)
+        )
 
 
 def simulate(story, seed=0):
@@ -187,12 +189,12 @@ def simulate(story, seed=0):
     async def main():
         async with world(seed=seed, placing=True) as w:
             site = Site(w)
-            with mock.patch.object(trials, "request_status", site.probe):
+            with mock.patch.object(answer_checks, "request_status", site.probe):
                 try:
                     return await story(site)
                 finally:
                     for router in site.routers:
-                        await router.trials.stop()
+                        await router.answer_checks.stop()
 
     return run(main())
 

@@ -20,6 +20,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | the causes and grace periods of backups; restores of several volumes; reads from backups |
 | | | state backups after changes; append-only off-site keys; the history of variables |
 | | | maintenance mode, error pages and compression |
+| 7 | 0.9 | the foreign writers of volumes |
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ import msgspec
 from .base import api_name
 from .objects import Node
 
-V0_3, V0_4, V0_5, V0_6, V0_7, V0_8 = 1, 2, 3, 4, 5, 6
+V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9 = 1, 2, 3, 4, 5, 6, 7
 
-CURRENT = 6
+CURRENT = 7
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
 
 UPGRADE = "upgrade this host with `swarm upgrade` or the playbook swarm.cluster.upgrade"

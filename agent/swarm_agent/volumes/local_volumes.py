@@ -102,6 +102,11 @@ class LocalVolumes:
             with contextlib.suppress(EngineError):
                 await self._holder.change(lambda _: ())
 
+    @property
+    def owned(self) -> set[str]:
+        """The names of this host's managed volumes."""
+        return _names(self._orders.own)
+
     def lock(self, name: str) -> asyncio.Lock:
         """Whoever holds it may rely on the volume's marker and data staying as they are."""
         return self._locks.setdefault(name, asyncio.Lock())

@@ -380,7 +380,7 @@ class HttpEngine:
     async def _answer(self, request: web.Request, path: str) -> Any:
         if path == "/networks":
             return self.networks
-        if path == "/containers/json" and self.containers:
+        if path == "/containers/json" and (self.containers or "all" in request.query):
             return self.containers
         if path == "/networks/create":
             return self._create(await request.json())

@@ -47,7 +47,7 @@ REQUESTS = {
     "GET secrets": 2,
     "GET images": 3,  # one for each image, and their copies
     **dict.fromkeys(("GET services", "GET tasks", "GET nodes", "GET volumes"), 2),  # for the plan, and for the result
-    **dict.fromkeys(("GET level", "GET info", "GET networks", "GET deployments"), 1),
+    **dict.fromkeys(("GET level", "GET info", "GET networks", "GET deployments", "GET surveys"), 1),
 }
 """The most of each kind. Over ssh, each one is a round trip."""
 OBSERVED = """

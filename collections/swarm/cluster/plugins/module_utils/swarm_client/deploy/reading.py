@@ -15,6 +15,8 @@ from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import IMAGE, PLATFORMS, Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
+from ..resources.survey import HostSurvey, survey_hosts
+from .checks.hosts_in_use import list_written_volumes
 from .checks.ownership import is_declared
 from .data import folder_reading
 from .data.backup_plans import BEFORE
@@ -70,6 +72,7 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         built=dict(built.found),
         history=history.read_history(access.client, desired.name, state.level if manager else 0),
     )
+    state = replace(state, survey=_survey_hosts(access, desired, state))
     state = _add_builder(access, desired, state, options)
     if not all(map(state.find_service, desired.services)):
         state = add_departed_services(access, state)
@@ -89,6 +92,18 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
     state = replace(state, image_hosts=image_hosts, unmanaged_data=_find_unmanaged_data(access, desired, state))
     files, written = folder_reading.read_folders(access.client, desired, state)
     return replace(state, images=images, volume_hosts=hosts, volume_stacks=stacks, volume_files=files, written=written)
+
+
+def _survey_hosts(access: Access, desired: Desired, state: State) -> tuple[HostSurvey, ...]:
+    if not state.manager:
+        return ()
+    names: set[str] = set()
+    ports: set[str] = set()
+    for given in desired.services.values():
+        names |= list_written_volumes(given)
+        ports |= {f"{it['published_port']}/{it['protocol']}" for it in given["publish"] if it["published_port"]}
+    missing = {entry["name"] for entry in desired.networks.values()} - state.networks.keys()
+    return survey_hosts(access.client, desired.name, names, ports, missing)
 
 
 def _list_build_folders(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:

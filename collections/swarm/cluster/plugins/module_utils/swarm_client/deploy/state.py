@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from ..api.answers import Json
 from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
+from ..resources.survey import HostSurvey
 
 LEVEL = 4
 """The feature level with kept folders, project folders, and tasks that follow Compose."""
@@ -94,6 +95,7 @@ class State:
     history: list[Json] = field(default_factory=list)
     departed: dict[str, Json] = field(default_factory=dict)  # services of the last kept deployment that are gone
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
+    survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9
 
     def is_own(self, item: Json) -> bool:
         """Return whether an object belongs to the stack."""

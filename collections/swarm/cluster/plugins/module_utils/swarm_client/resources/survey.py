@@ -1,0 +1,121 @@
+"""What the hosts have that the cluster did not create, as far as it concerns one stack.
+
+An access key gets the conflicts without the names, ids, images and paths of others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from ..api.answers import parse_answer
+from ..api.client import Client
+from ..api.errors import ApiError
+from ..api.reading import Access
+
+
+@dataclass(frozen=True)
+class Port:
+    """A port of the host. `address` is "" for all of its addresses."""
+
+    number: int
+    protocol: str = "tcp"
+    address: str = ""
+
+
+@dataclass(frozen=True)
+class Mount:
+    """`source` is the name of a "volume", or the host's path of a "bind"."""
+
+    type: str
+    source: str
+    target: str = ""
+    is_writable: bool = False
+    is_anonymous: bool = False
+
+
+@dataclass(frozen=True)
+class Container:
+    """A container that is no task."""
+
+    id: str = ""
+    name: str = ""
+    project: str = ""  # of Compose, like the next three
+    service: str = ""
+    is_one_off: bool = False
+    working_dir: str = ""
+    image: str = ""
+    image_id: str = ""
+    state: str = ""
+    restart: str = ""
+    has_run: bool = False
+    starts_at_boot: bool = False
+    copy_of: str = ""  # the stack's service whose program it runs on the same data
+    mounts: tuple[Mount, ...] = ()
+    ports: tuple[Port, ...] = ()  # those that it serves now
+
+    @property
+    def runs(self) -> bool:
+        """Return whether it runs, is paused or restarts."""
+        return self.state not in ("created", "exited", "dead")
+
+
+@dataclass(frozen=True)
+class Listener:
+    """A server outside of containers. `process` is "" if it is unknown."""
+
+    port: Port
+    process: str = ""
+
+
+@dataclass(frozen=True)
+class Network:
+    """A network of one host."""
+
+    name: str
+    id: str = ""
+    driver: str = ""
+    project: str = ""
+
+
+@dataclass(frozen=True)
+class HostSurvey:
+    """One host's answer. `error` says why there is none."""
+
+    node_id: str = ""
+    hostname: str = ""
+    error: str = ""
+    containers: tuple[Container, ...] = ()
+    listeners: tuple[Listener, ...] = ()
+    networks: tuple[Network, ...] = ()
+    reserved: tuple[str, ...] = ()  # the names of containers that the agent keeps from the stack's Compose project
+
+
+def survey_hosts(
+    client: Client, stack: str, volumes: Iterable[str] = (), ports: Iterable[str] = (), networks: Iterable[str] = ()
+) -> tuple[HostSurvey, ...]:
+    """Return the Compose project of the stack's name, and whatever has these volumes, ports (as 80/tcp) or networks.
+
+    A manager before 0.9 gives no hosts."""
+    lists = {"volumes": volumes, "ports": ports, "networks": networks}
+    query = {key: ",".join(sorted(names)) for key, names in lists.items()}
+    try:
+        found = client.get(f"/swarm-agent/v1/surveys/{stack}", **query)
+    except ApiError as error:
+        if error.status not in (403, 404):  # a key is forbidden the calls that its manager does not know
+            raise
+        return ()
+    return tuple(parse_answer(HostSurvey, host) for host in found)
+
+
+def await_release(client: Client, stack: str, timeout: int = 120) -> None:
+    """Wait until Compose can start its containers again, once the stack's services are removed. Raises ClientError."""
+
+    def ask() -> tuple[bool, list[str]]:
+        names = []
+        for host in survey_hosts(client, stack):
+            beside_tasks = (it.name for it in host.containers if it.copy_of)
+            names += [f"{name} on {host.hostname}" for name in (*host.reserved, *beside_tasks)]
+        return not names, names
+
+    Access(client, False, timeout).wait_until(ask, f"the tasks of {stack} still keep Compose from its data")

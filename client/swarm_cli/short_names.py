@@ -9,8 +9,8 @@ from swarm_client.api.client import join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import ComposeError
 from swarm_client.deploy.data.project_folders import name_folder_volume
+from swarm_client.resources.cluster import read_hostnames
 from swarm_client.resources.ends import EXPLAIN
-from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import list_managed_volumes
 
 from .arguments import PROJECT, add_shared
@@ -76,7 +76,7 @@ def _was_service(session: Session, name: str) -> bool:
 
 def _is_host(session: Session, term: str) -> bool:
     is_about_hosts = "kind" in vars(session.options)
-    return is_about_hosts and any(read(it, "Description.Hostname") == term for it in session.client.get("/nodes"))
+    return is_about_hosts and term in read_hostnames(session.client).values()
 
 
 def _volume(session: Session, verb: str, name: str) -> str:

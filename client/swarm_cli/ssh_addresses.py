@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import read_membership
 from swarm_client.transport.manager import Manager, connect_manager
 from swarm_client.transport.silence import Silence, resolve_ssh_address
 from swarm_client.transport.target import Target
@@ -25,5 +26,5 @@ def by_node(manager: Manager) -> dict[str, tuple[str, int]]:
                 else connect_manager(Target((endpoint,)))
             )
             with contextlib.suppress(ClientError), login as reached:
-                found[reached.client.get("/info")["Swarm"]["NodeID"]] = address
+                found[read_membership(reached.client)["NodeID"]] = address
     return found

@@ -5,11 +5,11 @@ from __future__ import annotations
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.deploy.scaling import read_replicas
+from swarm_client.resources.cluster import count_running_tasks
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.stack import NAMESPACE
 
 from .arguments import Commands, add_format, add_verb
-from .cluster.task_counts import running_counts
 from .output import Output
 
 
@@ -24,7 +24,7 @@ def ls(client: Client, output: Output, quiet: bool, form: str) -> None:
     """List the stacks that have services, with their running and desired tasks. `swarm ps -p NAME` shows one stack."""
     stacks: dict[str, list[Json]] = {}
     services = client.get("/services", status=True)
-    running = running_counts(services, client.get("/nodes"), lambda filters: client.get("/tasks", filters=filters))
+    running = count_running_tasks(client, services)
     for service, count in zip(services, running, strict=True):
         if name := labels_of(service).get(NAMESPACE):
             stacks.setdefault(name, []).append({**service, "Running": count})

@@ -19,7 +19,7 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations import access
-from swarm_client.operations.access import KEYS, KeyChange, Login
+from swarm_client.operations.access import KeyChange, Login
 
 from .console import console_for
 
@@ -159,7 +159,7 @@ def _expiry(text: str | None) -> str:
 
 
 def list_keys(client: Client, console: Console, as_json: bool) -> None:
-    keys, table = client.get(KEYS), TextTable("NAME", "ROLE", "STACKS", "ALLOW", "EXPIRES", "FINGERPRINT")
+    keys, table = access.list_keys(client), TextTable("NAME", "ROLE", "STACKS", "ALLOW", "EXPIRES", "FINGERPRINT")
     for key in keys:
         grant, end = key["Grant"], f"{key['ExpiresAt'][:19]}Z" if key["ExpiresAt"] else "never"
         expires = "expired" if key["Expired"] else end

@@ -15,7 +15,7 @@ from swarm_client.api.polling import ignore, poll
 from swarm_client.operations import volume_restore
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import ID, JobFailed, Jobs
-from swarm_client.resources.volumes import make_volume_path
+from swarm_client.resources.volumes import make_volume_path, read_backups
 from swarm_client.rules import backup_choice
 from swarm_client.rules.keep_rules import GRACE_DAYS, describe_keep
 from swarm_client.rules.words import format_count, format_size, format_stamp
@@ -85,7 +85,7 @@ def backup(
             f"This deletes all backups that the present retention rules do not keep, also the manual ones of the last "
             f"{GRACE_DAYS} days. It applies to {name} and to the volumes that are saved with it."
         )
-        for volume, expiring in client.get(make_volume_path(name, "backups"), expiring=1).get("Expiring", {}).items():
+        for volume, expiring in read_backups(client, name, expiring=1).get("Expiring", {}).items():
             for old in expiring:
                 console.print(f"  {volume}: delete backup {old['ID'][:ID]} of {format_stamp(old['Time'])}")
         ask_consent("Back up, and delete them?", given=yes)
@@ -94,7 +94,7 @@ def backup(
     errors = []
     for volume in sorted(started.volumes, key=lambda volume: volume != name):
         outcome = jobs.await_outcome(volume, started.job)
-        found = client.get(make_volume_path(volume, "backups"))
+        found = read_backups(client, volume)
         if written := outcome.snapshot:
             console.print(f"{volume}: saved {format_size(written.size)} as backup {written.short_id}")
             for line in describe_expiry(outcome, found):
@@ -111,9 +111,8 @@ def backup(
 
 def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
     """List the backups in a volume's repository, newest first."""
-    if not (running := client.get(make_volume_path(name, "backups")).get("Job")) or running["Action"] == "list":
-        Jobs(client, tell=ignore if as_json else console.print).refresh_backups(name)
-    found = client.get(make_volume_path(name, "backups"))
+    Jobs(client, tell=ignore if as_json else console.print).refresh_if_idle(name)
+    found = read_backups(client, name)
     if as_json:
         console.print_json(data=found)
         return

@@ -14,7 +14,7 @@ from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, read_problems
-from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.cluster import count_running_tasks, read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
 from swarm_client.rules.words import format_count
 
@@ -22,7 +22,6 @@ from . import quorum
 from .encryption import show_encryption
 from .losses import show_losses
 from .problems import ERROR, WARNING, require_none, show_problems
-from .task_counts import running_counts
 from .timeline import format_timeline
 
 NODES = 20  # maximum number of nodes that `explain` shows
@@ -84,9 +83,9 @@ def status(client: Client, console: Console, as_json: bool = False, check: str |
 def _this_host(client: Client, found: ProblemList) -> dict[str, Any]:
     """The section "Swarm" of /info. A manager can show the cluster even if its engine does not answer."""
     if found.unknown:
-        return dict(client.get("/info")["Swarm"])
+        return read_membership(client)
     try:
-        return dict(client.with_timeout(INFO_SECONDS).get("/info")["Swarm"])
+        return read_membership(client.with_timeout(INFO_SECONDS))
     except ClientError as error:
         return {"LocalNodeState": "unknown", "ControlAvailable": True, "Error": f"cannot ask its engine: {error.text}"}
 
@@ -146,8 +145,7 @@ def services_table(client: Client) -> TextTable:
     """A table of all services with their task counts and update status."""
     table = TextTable("SERVICE", "MODE", "RUNNING", "IMAGE", "UPDATE")
     services = sorted(client.get("/v1.41/services", status=True), key=lambda service: service["Spec"]["Name"])
-    nodes = client.get("/nodes")
-    running = running_counts(services, nodes, lambda filters: client.get("/tasks", filters=filters))
+    running = count_running_tasks(client, services)
     for service, count in zip(services, running, strict=True):
         spec, status = service["Spec"], service.get("ServiceStatus", {})
         mode = next(iter(spec["Mode"]), "")

@@ -12,7 +12,7 @@ from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import ignore
-from swarm_client.operations.encryption import PATH, await_setting, find_obstacles
+from swarm_client.operations.encryption import PATH, await_setting, find_obstacles, read_report
 from swarm_client.resources.cluster import set_labels
 
 CLEAR_PATIENCE = 15.0  # seconds without a further answer in clear text, after which `off` gives up
@@ -43,7 +43,7 @@ def encryption(client: Client, console: Console, setting: str | None, timeout: i
 
     A change restarts no task and keeps open connections.
     """
-    if (report := client.find(PATH)) is None:
+    if not (report := read_report(client)):
         raise ClientError("this cluster's agent is too old to encrypt all traffic", remedy="run `swarm upgrade`")
     if setting is not None:
         can_return, tell = not find_obstacles(report, ON), ignore if as_json else console.print

@@ -9,7 +9,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.cluster import read_labels, set_labels
 
 _BY_NAME = {label.removeprefix(LABEL_PREFIX): limit for label, limit in ADJUSTABLE.items()}
 
@@ -32,7 +32,7 @@ def limits(client: Client, console: Console, name: str | None, number: str | Non
         raise ClientError("the limit is empty", remedy="give a number, or default")
     if name is not None and number is not None:
         set_labels(client, {_BY_NAME[name].label: "" if number == "default" else number})
-    labels = client.get("/swarm")["Spec"].get("Labels") or {}
+    labels = read_labels(client)
     rows = [(known, limit.under(labels), limit.most) for known, limit in _BY_NAME.items() if name in (None, known)]
     if as_json:
         console.print_json(data=[dict(zip(("Name", "Limit", "Default"), row, strict=True)) for row in rows])

@@ -7,6 +7,7 @@ from rich.console import Console
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import predict_loss
+from swarm_client.resources.cluster import read_hostnames
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import to_one_line
 
@@ -44,4 +45,4 @@ def show_losses(client: Client, console: Console, hosts: list[str], as_json: boo
 
 
 def _named_all(client: Client) -> list[str]:
-    return [node["ID"] for node in client.get("/nodes") if node["Description"].get("Hostname") == ALL]
+    return [node_id for node_id, name in read_hostnames(client).items() if name == ALL]

@@ -16,6 +16,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import read_hostnames
 from swarm_client.rules.words import format_count
 
 from .encryption import of_this_host
@@ -85,7 +86,7 @@ def rates_between(before: Mapping[str, int], after: Mapping[str, int], seconds: 
 def hostnames(client: Client) -> dict[str, str]:
     """Host names by node id. Empty on a worker, because only managers know them."""
     try:
-        return {node["ID"]: node["Description"].get("Hostname", "") for node in client.get("/nodes")}
+        return read_hostnames(client)
     except ClientError:
         return {}
 

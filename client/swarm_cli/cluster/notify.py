@@ -18,7 +18,8 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.cluster import read_labels, set_labels
+from swarm_client.resources.volumes import read_feature_level
 
 PATH = "/swarm-agent/v1/notifications"
 _OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
@@ -53,9 +54,9 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
     except ValueError as error:
         raise ClientError(f"{file}: {error}") from None
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
-    if client.get("/swarm-agent/v1/level").get("Cluster", 0) < V0_6:  # an older leader would store and ignore them
+    if read_feature_level(client) < V0_6:  # an older leader would store and ignore them
         raise ClientError(f"notifications need feature level {V0_6}", remedy="upgrade all hosts")
-    if _read_secret_name(client):
+    if read_labels(client).get(SECRET):
         ask_on_terminal("Replace all present addresses? They cannot be read back.", yes)
     secret = f"notify-{secrets.token_hex(6)}"
     client.post("/secrets/create", {"Name": secret, "Data": base64.b64encode(data).decode()})
@@ -65,19 +66,15 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
 
 def turn_off(client: Client, console: Console, yes: bool) -> None:
     """Turn off notifications and the heartbeat."""
-    if _read_secret_name(client):
+    if read_labels(client).get(SECRET):
         ask_on_terminal("Turn notifications off, and delete their addresses?", yes)
     _switch(client, {SECRET: ""})
     console.print("notifications are off")
 
 
-def _read_secret_name(client: Client) -> str:
-    return str((client.get("/swarm")["Spec"].get("Labels") or {}).get(SECRET, ""))
-
-
 def _switch(client: Client, labels: dict[str, str]) -> None:
     """Set the labels, and remove the secret of this command that is left over."""
-    former, unused = _read_secret_name(client), labels[SECRET]
+    former, unused = read_labels(client).get(SECRET, ""), labels[SECRET]
     try:
         set_labels(client, labels)
         unused = former

@@ -26,6 +26,7 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.volumes import list_managed_volumes
 
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
 _IN_PROJECT = "a deployment created this secret; change or remove it in the project, and deploy"
@@ -105,7 +106,7 @@ def ls(client: Client, console: Console, as_json: bool) -> None:
 
 def _rows(client: Client) -> list[Json]:
     services, cluster = client.get("/services"), client.get("/swarm")["Spec"]
-    volumes = client.get("/swarm-agent/v1/volumes")
+    volumes = list_managed_volumes(client)
     rows = []
     for secret in sorted(client.get("/secrets"), key=lambda it: it["Spec"]["Name"]):
         name = secret["Spec"]["Name"]

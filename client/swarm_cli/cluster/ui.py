@@ -17,6 +17,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.cluster import read_membership
 
 PORT = 7080
 TOKENS = "/swarm-agent/v1/page-tokens"
@@ -63,7 +64,7 @@ def ui(
     certificate = (cert, key) if cert and key and listen else None
     if (cert or key) and certificate is None:
         raise ClientError("use --cert, --key and --listen together")
-    swarm = client.get("/info")["Swarm"]
+    swarm = read_membership(client)
     if not swarm.get("ControlAvailable") and not listen:  # with --listen, serve anyway: it may be promoted
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
         raise ClientError(worker_error(managers) if managers else "this host is in no cluster")

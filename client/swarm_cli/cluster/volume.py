@@ -29,7 +29,7 @@ from swarm_client.api import polling
 from swarm_client.api.client import Client
 from swarm_client.operations import volume_changes
 from swarm_client.operations.volume_changes import Move, Volume, await_arrival, await_group
-from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.volumes import PATH, make_volume_path
 from swarm_client.rules.words import format_size, format_stamp
 
@@ -242,7 +242,7 @@ def rm(client: Client, console: Console, names: list[str], yes: bool) -> None:
     ask_on_terminal(f"Delete {', '.join(names)} with all data? Only a backup can bring it back.", yes)
     for name in names:
         backups = client.optional(f"{make_volume_path(name)}/backups") or {}
-        _remove(client, name, None)
+        _remove(client, name, keep_data=False)
         console.print(f"volume {name} is deleted")
         for copy in backups.get("Copies", ()):
             console.print(f"  its backups stay in {place(copy)}")
@@ -251,12 +251,12 @@ def rm(client: Client, console: Console, names: list[str], yes: bool) -> None:
 def release(client: Client, console: Console, names: list[str]) -> None:
     """Turn managed volumes into plain Docker volumes. Their tasks may then start on other hosts, without the data."""
     for name in names:
-        _remove(client, name, 1)
+        _remove(client, name, keep_data=True)
         console.print(f"volume {name} is no longer managed")
 
 
-def _remove(client: Client, name: str, keep_data: int | None) -> None:
-    client.delete(make_volume_path(name), keep_data=keep_data)
+def _remove(client: Client, name: str, *, keep_data: bool) -> None:
+    volume_changes.start_removal(client, name, keep_data=keep_data)
     volume_changes.await_removal(client, name, polling.PATIENCE)
 
 
@@ -268,6 +268,6 @@ def settings(client: Client, console: Console, default: str | None, keep_old: st
     for label, value in ((KEEP_OLD, keep_old), (LABEL, "" if default == LOCAL else default)):
         if value is not None:
             set_labels(client, {label: value})
-    labels = client.get("/swarm")["Spec"].get("Labels") or {}
+    labels = read_labels(client)
     console.print(f"default: {labels.get(LABEL, LOCAL)}")
     console.print(f"keep-old: {labels.get(KEEP_OLD, '7d')}")

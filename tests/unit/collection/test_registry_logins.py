@@ -10,7 +10,7 @@ import pytest
 from swarm_agent.model.objects import Service
 from swarm_client.api import client
 from swarm_client.resources import registry_logins
-from swarm_client.resources.registry_logins import Logins, encode_login, parse_registry
+from swarm_client.resources.registry_logins import Login, Logins, encode_login, parse_registry
 from swarm_client.transport.connection import Connection
 from tests.unit.collection.test_history import shop  # noqa: F401
 
@@ -84,7 +84,7 @@ async def test_credentials_reach_the_service_and_no_output(swarm, module, regist
     told = await module("swarm_service", **given, registry_auth=[LOGIN])
     assert stored_login(swarm)["password"] == "correct:horse"
     assert told["service"]["Spec"]["TaskTemplate"]["Placement"]["Platforms"] == [AMD, ARM]
-    assert "horse" not in json.dumps(told) and encode_login(LOGIN) not in json.dumps(told)
+    assert "horse" not in json.dumps(told) and encode_login(Login(**LOGIN)) not in json.dumps(told)
     assert not (await module("swarm_service", **given, registry_auth=[LOGIN]))["changed"]
     assert not (await module("swarm_service", **given))["changed"]
 
@@ -131,7 +131,7 @@ def test_the_login_comes_from_options_then_this_machine_then_the_controller(dock
     auth = base64.b64encode(b"local:a:b").decode()
     auths = {"https://index.docker.io/v1/": {"auth": auth}, "https://one.test": {"auth": auth}}
     (docker_folder / "config.json").write_text(json.dumps({"auths": auths}))
-    far = [encode_login({**LOGIN, "registry": name, "username": "far"}) for name in ("docker.io", "two.test")]
+    far = [encode_login(Login(name, "far", LOGIN["password"])) for name in ("docker.io", "two.test")]
     params = {"registry_auth": [{**LOGIN, "registry": "one.test"}], "controller_logins": far}
     logins = Logins({**params, "with_registry_auth": True}, [])
     users = [decoded(logins.find_header(image))["username"] for image in ("one.test/a", "nginx", "two.test/a")]

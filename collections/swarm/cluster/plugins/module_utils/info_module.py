@@ -7,11 +7,7 @@ from __future__ import annotations
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ApiError,
-    ClientError,
-    Unreachable,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import labels_of
 
 LISTING_SPEC = {
@@ -39,6 +35,16 @@ def spec_names(item):
     return [item["ID"], item["Spec"].get("Name", "")]
 
 
+def read_or_fail(module, read, without_cluster=None):
+    """Return `read(client)`, or fail the module. `without_cluster` is the answer in check mode before there is one."""
+    try:
+        return read(Client(module.params["socket"], module.params["timeout"]))
+    except ClientError as error:
+        if without_cluster is None or not (module.check_mode and error.no_cluster):
+            module.fail_json(msg=str(error))
+        return without_cluster
+
+
 def run_info_module(key, read, get_names=spec_names, extra_spec=None, order=None):
     """Run an _info module: fetch objects with `read(client, params)`, filter them, and return them under `key`.
 
@@ -48,13 +54,6 @@ def run_info_module(key, read, get_names=spec_names, extra_spec=None, order=None
         argument_spec={**CONNECTION_SPEC, **LISTING_SPEC, **(extra_spec or {})}, supports_check_mode=True
     )
     params = module.params
-    client = Client(params["socket"], params["timeout"])
-    try:
-        items = filter_items(read(client, params), params["name"], params["labels"], get_names)
-    except (Unreachable, ApiError) as error:
-        if not (module.check_mode and error.no_cluster):
-            module.fail_json(msg=str(error))
-        items = []
-    except ClientError as error:
-        module.fail_json(msg=str(error))
+    found = read_or_fail(module, lambda client: read(client, params), without_cluster=[])
+    items = filter_items(found, params["name"], params["labels"], get_names)
     module.exit_json(changed=False, **{key: sorted(items, key=order or get_names)})

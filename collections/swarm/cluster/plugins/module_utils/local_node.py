@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     is_clone,
     manager_addrs,
     node_summary,
+    read_membership,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
@@ -65,7 +66,7 @@ class LocalNode(Declaration):
     def swarm(self):
         """Return the Swarm section of /info. In check mode, a host without an agent counts as inactive."""
         try:
-            return self.client.get("/info").get("Swarm") or {}
+            return read_membership(self.client)
         except Unreachable:
             if self.check:
                 return {"LocalNodeState": "inactive"}
@@ -75,7 +76,7 @@ class LocalNode(Declaration):
         """inactive, pending, active, locked or error."""
         return swarm.get("LocalNodeState") or "inactive"
 
-    def wait_while_pending(self, leaving=False):
+    def wait_while_pending(self):
         """Wait until the host is not pending, and return its Swarm info. Raises ClientError if it is stuck."""
 
         def ask():
@@ -83,7 +84,7 @@ class LocalNode(Declaration):
             return self.state(swarm) != "pending", swarm
 
         swarm = self._until(ask)
-        if self.state(swarm) in ("locked", "error") and not leaving:
+        if self.state(swarm) in ("locked", "error"):
             raise ClientError(
                 f"this host's membership is {self.state(swarm)!r}: {swarm.get('Error') or 'unlock it first'}"
             )

@@ -13,13 +13,13 @@ from collections.abc import Callable, Sequence
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ApiError,
-    ClientError,
-    Unreachable,
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
+    node_summary,
+    read_membership,
+    update_spec,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action, advise_verb
 
 PATH = "/swarm-agent/v1/quorum"
@@ -44,13 +44,11 @@ class Quorum:
             return {**self._client.post(f"{PATH}/survey", self._backup), "Now": time.time()}
         bare = {"Error": "", "NodeID": "", "ClusterID": "", "HasLeader": False}
         try:
-            report = self._client.get(PATH, survey=1)
+            report = self._client.find(PATH, survey=1)
         except Unreachable:
             return {**bare, "State": "stopped" if os.path.exists(os.path.join(state_dir, "state.json")) else "absent"}
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            swarm = self._client.get("/info")["Swarm"]
+        if report is None:
+            swarm = read_membership(self._client)
             state = "old" if swarm.get("ControlAvailable") else swarm.get("LocalNodeState") or "inactive"
             report = {**bare, "State": state, "NodeID": swarm.get("NodeID") or ""}
         if report["State"] == "locked" and unlock_key and not self._check:
@@ -100,7 +98,7 @@ class Quorum:
         if self._check:
             return
         for node_id in ready:
-            self._promote(node_id)
+            update_spec(self._client, f"/nodes/{node_id}", lambda spec: {**spec, "Role": "manager"})
         for node in self._await(lambda it: it["id"] not in ready or it["reachability"] == "reachable"):
             if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
                 self.warnings.append(
@@ -112,23 +110,13 @@ class Quorum:
             )
         self._client.delete(PATH)
 
-    def _promote(self, node_id: str) -> None:
-        node = self._client.get(f"/nodes/{node_id}")
-        if node["Spec"]["Role"] != "manager":
-            spec = {**node["Spec"], "Role": "manager"}
-            self._client.post(f"/nodes/{node_id}/update", spec, version=node["Version"]["Index"])
-
     def _nodes(self) -> list[Json]:
         return [node_summary(node) for node in self._client.get("/nodes")]
 
     def _await(self, is_settled: Callable[[Json], bool]) -> list[Json]:
         """The nodes, once all are settled or the time is up."""
-
-        def ask() -> tuple[bool, list[Json]]:
+        for _waited in poll(self._patience, POLL):
             nodes = self._nodes()
-            return all(map(is_settled, nodes)), nodes
-
-        try:
-            return list(until(ask, self._patience, POLL))
-        except TimedOut as error:
-            return list(error.last)
+            if all(map(is_settled, nodes)):
+                break
+        return nodes

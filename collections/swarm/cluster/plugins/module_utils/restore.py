@@ -39,6 +39,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_lists import read_time
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     node_summary,
+    read_labels,
+    read_membership,
     set_labels,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.backup_choice import read_id
@@ -154,11 +156,11 @@ class Restore:
 
     def _progress(self) -> Progress | None:
         try:
-            if not self._client.get("/info")["Swarm"].get("ControlAvailable"):
+            if not read_membership(self._client).get("ControlAvailable"):
                 return None
         except Unreachable:
             return None
-        return restore_plan.read_progress(self._client.get("/swarm")["Spec"].get("Labels") or {})
+        return restore_plan.read_progress(read_labels(self._client))
 
     def _restore_state(self, plan: Json) -> None:
         with _in_memory(b"") as path:
@@ -174,7 +176,7 @@ class Restore:
             self._client.post("/swarm-agent/v1/restore", request)
 
     def _is_ready(self) -> tuple[bool, str]:
-        node_id = self._client.get("/info")["Swarm"]["NodeID"]
+        node_id = read_membership(self._client)["NodeID"]
         state = node_summary(self._client.get(f"/nodes/{node_id}"))["state"]
         return state == "ready", f"its node is {state}"
 

@@ -128,11 +128,10 @@ def diff_of(before: dict[str, Any] | None, after: dict[str, Any] | None) -> dict
 
 
 def remove(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
-    for key in client.get(access.KEYS):
-        if key["Name"].lower() == module.params["name"].lower():
-            if not module.check_mode:
-                access.remove_key(client, key["Name"])
-            result.update(changed=True, diff=diff_of(key, None))
+    if key := access.find_key(client, module.params["name"]):
+        if not module.check_mode:
+            access.remove_key(client, key["Name"])
+        result.update(changed=True, diff=diff_of(key, None))
 
 
 def report_change(module: AnsibleModule, change: access.KeyChange, result: dict[str, Any]) -> None:
@@ -147,7 +146,7 @@ def extend_key(module: AnsibleModule, client: Client, result: dict[str, Any]) ->
     if unused := [option for option in ("public_key", "role", "stacks") if params[option] is not None]:
         module.fail_json(msg=f"state=granted does not change {', '.join(unused)}; omit that, or use state=present")
     name, allow, expires = params["name"], params["allow"], params["expires"]
-    if module.check_mode and all(key["Name"].lower() != name.lower() for key in client.get(access.KEYS)):
+    if module.check_mode and access.find_key(client, name) is None:
         module.warn(f"there is no access key {name}; an earlier task must add it")
         result["changed"] = True
         return

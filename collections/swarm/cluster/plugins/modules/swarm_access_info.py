@@ -47,20 +47,14 @@ access_keys:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ClientError,
-)
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.access import list_keys
 
 
 def main() -> None:
     module = AnsibleModule(argument_spec=CONNECTION_SPEC, supports_check_mode=True)
-    try:
-        keys = Client(module.params["socket"], module.params["timeout"]).get("/swarm-agent/v1/access-keys")
-    except ClientError as error:
-        if not (module.check_mode and error.no_cluster):
-            module.fail_json(msg=str(error))
-        keys = []
+    keys = read_or_fail(module, list_keys, without_cluster=[])
     module.exit_json(changed=False, access_keys=keys)
 
 

@@ -518,7 +518,7 @@ class Cluster(LocalNode):
         """Fail before any change if encryption is wanted and a host cannot encrypt."""
         if not self.params["encryption"]:
             return
-        report = self.client.find(encryption.PATH)
+        report = encryption.read_report(self.client)
         refusal = report["Refusal"] if report else TOO_OLD
         if refusal and self.check:  # the same play may install what is missing
             self.warnings.append(refusal)
@@ -533,8 +533,8 @@ class Cluster(LocalNode):
         chosen = self.params["encryption"]
         if chosen is None and not self.params["host_addresses"]:
             return
-        report = self.client.find(encryption.PATH)
-        if report is None:
+        report = encryption.read_report(self.client)
+        if not report:
             if chosen is None and encryption.select_public(self.params["host_addresses"]):
                 self.warnings.append(f"containers' traffic crosses the internet in clear text: {TOO_OLD}")
             return

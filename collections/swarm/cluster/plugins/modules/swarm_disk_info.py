@@ -63,8 +63,8 @@ errors:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import disks
 
 FIELDS = ("paths", "size", "used", "free", "inodes", "free_inodes", "reserve", "full_reserve")
@@ -78,11 +78,7 @@ def describe_disk(hostname: str, disk: dict[str, Any]) -> dict[str, Any]:
 
 def main() -> None:
     module = AnsibleModule(argument_spec={**CONNECTION_SPEC, "node": {"type": "str"}}, supports_check_mode=True)
-    params = module.params
-    try:
-        hosts = disks.read_usage(Client(params["socket"], params["timeout"]), params["node"])
-    except ClientError as error:
-        module.fail_json(msg=str(error))
+    hosts = read_or_fail(module, lambda client: disks.read_usage(client, module.params["node"]))
     errors = [f"{host['Hostname']}: {text}" for host in hosts for text in host["Errors"]]
     for text in errors:
         module.warn(text)

@@ -70,8 +70,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import image_copies
 
-IMAGES = "/swarm-agent/v1/images"
-
 
 def named(hosts, name):
     """The hosts with this id or hostname. A reinstalled host shares its name with its former node, which is down."""
@@ -87,11 +85,11 @@ class Image(Declaration):
     def work(self):
         """Copy the image to the hosts that lack it."""
         name = self.params["name"]
-        self.image = self._meant(self.ask(IMAGES, [], name=name))
+        self.image = self._meant(self.ask(image_copies.PATH, [], name=name))
         if not self.image:
             return
         pinned = f"{name.partition('@')[0]}@{self.image}"
-        missing = self._missing(self.ask(IMAGES, [], name=pinned))
+        missing = self._missing(self.ask(image_copies.PATH, [], name=pinned))
         for host in missing:
             self.note(f"copied {name} to {host}", {host: "absent"}, {host: "present"})
         if not missing or self.check:

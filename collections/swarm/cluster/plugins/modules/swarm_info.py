@@ -159,6 +159,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     is_clone,
     manager_addrs,
     node_summary,
+    read_membership,
     service_summary,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import read_routers
@@ -181,7 +182,7 @@ OUTSIDE = {
 
 def gather(client, services):
     """Read the node's state and, on a manager, the cluster's state."""
-    info = client.get("/info").get("Swarm") or {}
+    info = read_membership(client)
     manager = bool(info.get("ControlAvailable"))
     try:
         listed = client.get("/nodes") if manager else []

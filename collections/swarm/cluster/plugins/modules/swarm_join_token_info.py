@@ -59,11 +59,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     ClientError,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
 
 
 def gather(client):
     """Tokens and managers' addresses."""
-    info = client.get("/info").get("Swarm") or {}
+    info = read_membership(client)
     tokens = client.get("/swarm")["JoinTokens"]
     managers = [node for node in client.get("/nodes") if node.get("ManagerStatus")]
     managers.sort(key=lambda node: node["ID"] != info.get("NodeID"))

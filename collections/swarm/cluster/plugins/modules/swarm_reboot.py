@@ -100,9 +100,10 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock, reboot
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import make_too_old_error
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
@@ -121,7 +122,7 @@ def rejoin(client: Client, params: dict[str, Any]) -> None:
 
     def ask() -> tuple[bool, str]:
         try:
-            swarm = client.get("/info")["Swarm"]
+            swarm = read_membership(client)
         except ClientError as error:
             return False, str(error)
         state = swarm["LocalNodeState"]
@@ -139,12 +140,9 @@ def rejoin(client: Client, params: dict[str, Any]) -> None:
 
 
 def identify(client: Client) -> dict[str, str]:
-    try:
-        needed = client.get("/swarm-agent/v1/reboot")["Reason"]
-    except ApiError as error:
-        if error.status != 404:
-            raise
-        raise make_too_old_error() from None
+    if (answer := client.find("/swarm-agent/v1/reboot")) is None:
+        raise make_too_old_error()
+    needed = answer["Reason"]
     info = client.get("/info")
     node_id = info["Swarm"].get("NodeID") or ""
     return {"boot": reboot.this_boot(), "needed": needed, "node_id": node_id, "hostname": info["Name"]}

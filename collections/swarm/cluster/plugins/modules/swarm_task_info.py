@@ -62,7 +62,10 @@ tasks:
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import task_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
+    read_hostnames,
+    task_summary,
+)
 
 
 def names(task):
@@ -76,7 +79,7 @@ def tasks(client, params):
     if params["desired_state"]:
         filters["desired-state"] = {params["desired_state"]: True}
     services = {item["ID"]: item["Spec"]["Name"] for item in client.get("/services")}
-    nodes = {item["ID"]: (item.get("Description") or {}).get("Hostname", "") for item in client.get("/nodes")}
+    nodes = read_hostnames(client)
     found = client.get("/tasks", filters=filters)
     found.sort(key=lambda task: task.get("CreatedAt", ""), reverse=True)
     return [{**task, "Summary": task_summary(task, services, nodes)} for task in found]

@@ -245,7 +245,6 @@ class ManagedVolume(Declaration):
     def __init__(self, module: Any) -> None:
         super().__init__(module)
         self.name = module.params["name"]
-        self.path = f"{volumes.PATH}/{self.name}"
         self.jobs = Jobs(self.client, self.wait_timeout, self._keep_warning)
         self.recovery: Json = {}
         self.proof: Json = {}
@@ -259,9 +258,12 @@ class ManagedVolume(Declaration):
         listed = volumes.list_managed_volumes(self.client) if self.ask("/swarm") else []
         return next((volume for volume in listed if volume["Name"] == self.name), None)
 
+    def run(self) -> None:
+        self.guard_cluster(self.params["cluster_id"])
+        getattr(self, self.params["state"])()
+
     def present(self) -> None:
         """Adopt or move the volume, and wait until it is ready."""
-        self.guard_cluster(self.params["cluster_id"])
         volume, node = self.find(), self._node()
         is_missing = (volume is None and not self.params["adopt"]) or (node is None and self.params["node"])
         if self.check and is_missing:
@@ -281,9 +283,7 @@ class ManagedVolume(Declaration):
 
     def recovered(self) -> None:
         """Give a volume whose data is lost a new owner and its newest data."""
-        self.guard_cluster(self.params["cluster_id"])
-        if self.check and self.find() is None:
-            self.warnings.append(f"volume {self.name} does not exist yet, so nothing was checked")
+        if self.check and not self._can_check(self.name):
             return
         volume = self._existing()
         is_unfinished = volume["State"] in (*volume_recovery.LOST, "arriving")
@@ -319,9 +319,7 @@ class ManagedVolume(Declaration):
 
     def verified(self) -> None:
         """Prove the newest backup."""
-        self.guard_cluster(self.params["cluster_id"])
-        if self.check and self.find() is None:
-            self.warnings.append(f"volume {self.name} does not exist yet, so nothing was checked")
+        if self.check and not self._can_check(self.name):
             return
         if not volume_proof.has_backup(self.client, self._existing()["Name"]) and self.check:
             self.warnings.append(f"volume {self.name} has no backup to prove yet")
@@ -385,7 +383,6 @@ class ManagedVolume(Declaration):
 
     def _can_check(self, *names: str) -> bool:
         """Return false in check mode if an earlier task has yet to create one of these volumes."""
-        self.guard_cluster(self.params["cluster_id"])
         known = {it["Name"] for it in volumes.list_managed_volumes(self.client)} if self.ask("/swarm") else set()
         missing = [name for name in names if name not in known]
         if missing and not self.check:
@@ -395,11 +392,11 @@ class ManagedVolume(Declaration):
 
     def released(self) -> None:
         """End the management."""
-        self._remove("released", "releasing", keep_data=1)
+        self._remove("released", "releasing", keep_data=True)
 
     def absent(self) -> None:
         """Delete the volume's data."""
-        self._remove("removed", "removing", keep_data=None)
+        self._remove("removed", "removing", keep_data=False)
 
     def result(self) -> Json:
         """Return the volume's final state."""
@@ -462,8 +459,7 @@ class ManagedVolume(Declaration):
         done = f"volume {self.name} is on {volume['Hostname']}"
         self.warnings += volume_changes.require_tasks(self.client, [it.name for it in group], done, self.wait_timeout)
 
-    def _remove(self, verb: str, meanwhile: str, keep_data: int | None) -> None:
-        self.guard_cluster(self.params["cluster_id"])
+    def _remove(self, verb: str, meanwhile: str, keep_data: bool) -> None:
         volume = self.find()
         if volume is None:
             return
@@ -472,7 +468,7 @@ class ManagedVolume(Declaration):
                 self.warnings.append(f"volume {self.name} is in use by {', '.join(volume['Services'])}")
             self.note(f"{verb} volume {self.name}", {"node": volume["Hostname"]}, {"node": None})
             if not self.check:
-                self.client.delete(self.path, keep_data=keep_data)
+                volume_changes.start_removal(self.client, self.name, keep_data=keep_data)
         if self.params["wait"] and not self.check:
             volume_changes.await_removal(self.client, self.name, self.wait_timeout)
 
@@ -551,7 +547,7 @@ def main() -> None:
         module.fail_json(msg="adopt has no effect with state: verified")
     check_backup_options(module)
     volume = ManagedVolume(module)
-    run_and_exit(module, volume, getattr(volume, module.params["state"]))
+    run_and_exit(module, volume, volume.run)
 
 
 if __name__ == "__main__":

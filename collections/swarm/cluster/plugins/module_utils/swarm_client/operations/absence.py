@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.polling import TimedOut, until
+from ..api.polling import poll
 from ..deploy.data.anonymous_volumes import list_anonymous_folders
 from ..resources.cluster import find_node, node_summary
 from ..resources.health import problems, short_by_drains
@@ -103,12 +103,10 @@ class Absence:
 
     def read_status(self, *, with_names: bool = True) -> Json:
         """Return the effects and the progress of the node's absence."""
-        try:
-            return dict(self._client.get(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names)))
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            raise make_too_old_error() from None
+        status = self._client.find(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names))
+        if status is None:
+            raise make_too_old_error()
+        return dict(status)
 
     def check(self, accepted: Collection[str]) -> Json:
         """Check that the node may reboot now, and return the status of its absence."""
@@ -189,36 +187,27 @@ class Absence:
 
     def _update_node(self, change: Callable[[Json], Json]) -> None:
         """Change the node's spec. Retry after a conflict and during a leader election."""
-
-        def write_spec() -> tuple[bool, str]:
+        for _waited in poll(SETTLE, POLL):
             try:
                 node = self._client.get(f"/nodes/{self._id}")
                 self._client.post(f"/nodes/{self._id}/update", change(node["Spec"]), version=node["Version"]["Index"])
+                return
             except ApiError as error:
                 if not (error.conflict or error.transient):
                     raise
-                return False, str(error)
-            return True, ""
-
-        try:
-            until(write_spec, SETTLE, POLL)
-        except TimedOut as error:
-            raise ClientError(f"cannot change the node {self.host}: {error.last}") from None
+                refusal = error
+        raise ClientError(f"cannot change the node {self.host}: {refusal}")
 
     def _wait_until_clear(self, look: Callable[[], list[str]], subject: str, advice: str, timeout: int) -> None:
         """Wait until `look` finds nothing. A failed request counts as a finding, because the leader may change."""
-
-        def check_findings() -> tuple[bool, list[str]]:
+        for _waited in poll(timeout, POLL):
             try:
                 found = look()
             except ClientError as error:
                 found = [str(error)]
-            return not found, found
-
-        try:
-            until(check_findings, timeout, POLL)
-        except TimedOut as error:
-            raise ClientError(f"{subject} after {timeout} s: {'; '.join(error.last)}. {advice}") from None
+            if not found:
+                return
+        raise ClientError(f"{subject} after {timeout} s: {'; '.join(found)}. {advice}")
 
     def _list_remaining_work(self) -> list[str]:
         if not has_begun(self.read_node()):

@@ -45,6 +45,16 @@ class Login:
         ]
 
 
+def list_keys(client: Client) -> list[Json]:
+    """Return all keys, as the API has them."""
+    return list(client.get(KEYS))
+
+
+def find_key(client: Client, name: str) -> Json | None:
+    """Return the key with this name in any letter case."""
+    return next((key for key in list_keys(client) if key["Name"].lower() == name.lower()), None)
+
+
 def put_key(
     client: Client,
     name: str,
@@ -67,7 +77,7 @@ def extend_key(
     client: Client, name: str, *, allow: Sequence[str], expires_at: str | None, dry_run: bool = False
 ) -> KeyChange:
     """Add privileges to those of a key. `expires_at` is "" for never, and None for no change."""
-    key = next((it for it in client.get(KEYS) if it["Name"].lower() == name.lower()), None)
+    key = find_key(client, name)
     if key is None:
         raise ClientError(f"there is no access key {name}", remedy=f"see {advise_verb('access ls')}")
     body = {

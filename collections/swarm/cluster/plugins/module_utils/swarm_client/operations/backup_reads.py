@@ -13,7 +13,7 @@ from ..api.errors import ClientError
 from ..api.polling import Tell
 from ..resources import backup_lists
 from ..resources.backup_jobs import Backup, Jobs
-from ..resources.volumes import list_managed_volumes, make_volume_path, read_feature_level
+from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, read_feature_level
 from ..rules.backup_frames import FrameKind, clean_path
 from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
@@ -206,7 +206,7 @@ def _skip_incomplete_sets(jobs: Jobs, name: str, wanted: Backup) -> Backup:
     """Return the newest backup up to `wanted` that belongs to a complete set, or else `wanted`.
 
     So the copies of several volumes are of one instant, also after a backup has failed for one of them."""
-    found = jobs.client.get(make_volume_path(name, "backups"))
+    found = read_backups(jobs.client, name)
     own, partners = parse_answer(backup_lists.BackupList, found).by_job, found.get("Partners", ())
     complete = set(own).intersection(*(backup_lists.read_list(jobs.client, it).by_job for it in partners))
     same_series = [own[job] for job in complete if own[job].json["Series"] == wanted.json["Series"]]

@@ -14,6 +14,11 @@ PATH = "/swarm-agent/v1/encryption"
 PROGRESS = 10.0  # seconds between the lines of a wait
 
 
+def read_report(client: Client) -> Json:
+    """Return the setting, and what each host does. It is empty if the agent is too old to encrypt all traffic."""
+    return dict(client.find(PATH) or {})
+
+
 def select_public(addresses: Iterable[str]) -> list[str]:
     """Return the public IP addresses among these. Interface names are skipped."""
     return [address for address in addresses if is_public(address)]

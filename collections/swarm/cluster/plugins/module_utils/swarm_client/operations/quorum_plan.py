@@ -6,12 +6,11 @@ newer log or of a manager that cannot be compared stops the plan, because a forc
 
 from __future__ import annotations
 
-import datetime
 from collections.abc import Mapping, Sequence
 
 from ..api.answers import Json
 from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
-from ..rules.words import format_age
+from ..rules.words import format_age, parse_stamp
 from .recovery_plan import describe_backup
 
 FORCE, RESUME, FORGET = "force", "resume", "forget"
@@ -54,7 +53,7 @@ def _read_position(told: Json) -> list[int]:
 
 
 def _count_seconds_since(stamp: str, now: float) -> int:
-    return max(int(now - datetime.datetime.fromisoformat(f"{stamp[:19]}+00:00").timestamp()), 0)
+    return max(int(now - parse_stamp(stamp)), 0)
 
 
 def _join_names(nodes: list[Json]) -> str:

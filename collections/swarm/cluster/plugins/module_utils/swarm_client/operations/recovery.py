@@ -13,14 +13,14 @@ from collections.abc import Mapping, Sequence
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.polling import TimedOut, poll, until
+from ..api.polling import poll
 from ..api.reading import Access
 from ..deploy.progress import CRON_LABEL, runs_once
 from ..resources import image_copies, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
-from ..resources.cluster import find_node, node_summary, service_summary, update_spec
+from ..resources.cluster import find_node, node_summary, read_labels, service_summary, update_spec
 from ..resources.patch import labels_of, read
-from ..resources.volumes import make_volume_path
+from ..resources.volumes import make_volume_path, read_backups
 from ..rules.remedies import Action, advise_verb
 from . import offsite, recovery_plan, restore_plan, volume_changes, volume_recovery
 from .recovery_plan import CONSTRAINTS, is_lost, is_worse
@@ -121,21 +121,18 @@ class Recovery:
         """Wait until the lost nodes are down, and return them.
 
         A removed node has no role, and is skipped if it owns no volume."""
-
-        def check_down() -> tuple[bool, list[Json]]:
-            found = [node for node in self._list_nodes() if node["id"] in self._ids]
-            return all(map(is_lost, found)), found
-
         if strangers := sorted(self._successors.keys() - set(self._ids)):
             raise ClientError(f"{', '.join(strangers)} has a successor, but is not among the lost nodes")
         if named := [node for node in self._list_nodes() if node["hostname"] in self._ids]:
             raise ClientError(f"{named[0]['hostname']} is a hostname, which may be ambiguous; give the node's id")
-        try:
-            listed = {node["id"]: node for node in until(check_down, self._patience, POLL)}
-        except TimedOut as error:
-            names = ", ".join(node["hostname"] for node in error.last if not is_lost(node))
+        for _waited in poll(self._patience, POLL):
+            listed = {node["id"]: node for node in self._list_nodes() if node["id"] in self._ids}
+            if all(map(is_lost, listed.values())):
+                break
+        else:
+            names = ", ".join(node["hostname"] for node in listed.values() if not is_lost(node))
             advice = f"To remove a running host without data loss, use {Action.REMOVE_HOST()}."
-            raise ClientError(f"{names} is not down, so nothing was changed. {advice}") from None
+            raise ClientError(f"{names} is not down, so nothing was changed. {advice}")
         removed = {
             it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
             for it in volumes.list_managed_volumes(self._client)
@@ -353,9 +350,9 @@ class Recovery:
 
         A failure is only reported. This is skipped during a cluster restore, which turns backups on later."""
         try:
-            if restore_plan.read_progress(labels_of(self._client.get("/swarm"))):
+            if restore_plan.read_progress(read_labels(self._client)):
                 return []
-            self._client.get(make_volume_path(STATE, "backups"))
+            read_backups(self._client, STATE)
         except ApiError:  # state backups are off, or the cluster is too old for them
             return []
         try:
@@ -372,16 +369,13 @@ class Recovery:
 
     def _find_short_services(self, excused: set[str], seconds: float) -> list[Json]:
         """Return the services that still lack tasks after `seconds`. Services that end by themselves are skipped."""
-
-        def check_replicas() -> tuple[bool, list[Json]]:
+        for _waited in poll(seconds, POLL):
             lasting = [
                 service_summary(service)
                 for service in self._client.get("/services", status=True)
                 if not runs_once(service) and CRON_LABEL not in labels_of(service)
             ]
             short = [it for it in lasting if it["running"] < it["desired"] and it["name"] not in excused]
-            return not short, short
-
-        with contextlib.suppress(TimedOut):
-            until(check_replicas, seconds, POLL)
-        return check_replicas()[1]
+            if not short:
+                break
+        return short

@@ -88,6 +88,11 @@ def cancel_move(client: Client, name: str) -> Volume:
     return parse_answer(Volume, client.delete(make_volume_path(name, "move")))
 
 
+def start_removal(client: Client, name: str, *, keep_data: bool) -> None:
+    """End a volume's management. Without `keep_data`, its hosts delete it."""
+    client.delete(make_volume_path(name), keep_data=1 if keep_data else None)
+
+
 def _read_volume(client: Client, name: str, action: str = "") -> Json:
     """Read a route of the volume during a wait. The answer is empty once the volume is gone."""
     path, remedy = (

@@ -120,7 +120,7 @@ def search_backups(
 
 def await_earlier_restore(jobs: Jobs, name: str) -> None:
     """Wait for the restore that an interrupted run has left."""
-    job = jobs.client.get(volumes.make_volume_path(name, "backups")).get("Job") or {}
+    job = volumes.read_backups(jobs.client, name).get("Job") or {}
     if job.get("Action") == "restore":
         jobs.await_outcome(name, job["ID"])
 

@@ -24,7 +24,7 @@ def plan_restore(jobs: Jobs, name: str, request: Json) -> RestorePlan:
             remedy=f"run {Action.UPGRADE()}; or stop the service, restore each volume, and start it again",
         )
     is_alone = request.get("To") or request.get("AllowMix")
-    partners = () if is_alone else jobs.client.get(volumes.make_volume_path(name, "backups")).get("Partners", ())
+    partners = () if is_alone else volumes.read_backups(jobs.client, name).get("Partners", ())
     _refresh_partners(jobs, partners, request)
     plan = jobs.plan_restore(name, {**request, "Snapshot": _resolve_term(jobs, name, partners, request["Snapshot"])})
     if plan.mix:

@@ -12,7 +12,7 @@ from ..api.errors import ApiError, ClientError, Kind
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age, format_stamp, parse_stamp
-from .volumes import make_volume_path
+from .volumes import make_volume_path, read_backups
 
 STATE = "_state"  # stands for the cluster's state in the place of a volume's name
 ID = 8  # characters of a backup's id that are shown, as in restic
@@ -104,9 +104,7 @@ class Jobs:
         """Wait until a job has ended, and report each of its steps."""
         step, remedy = "", f"see {advise_verb(f'volume backups {name}')}"
         for _waited in poll(self.timeout, POLL):
-            found = read_patiently(
-                lambda: self.client.get(make_volume_path(name, "backups")), f"the job may still run, {remedy}"
-            )
+            found = read_patiently(lambda: read_backups(self.client, name), f"the job may still run, {remedy}")
             for outcome in found["Outcomes"]:
                 if outcome["Job"] == job:
                     return parse_answer(Outcome, outcome)
@@ -131,6 +129,12 @@ class Jobs:
         started = self.start(name, "backups/refresh", {"Node": node})
         if error := replace(self, tell=ignore).await_outcome(name, started.job).error:
             raise JobFailed(f"cannot list the backups of {name} on {started.hostname}: {error}")
+
+    def refresh_if_idle(self, name: str) -> None:
+        """Like `refresh_backups`, unless that would wait for a backup or a restore."""
+        running = read_backups(self.client, name).get("Job")
+        if not running or running["Action"] == "list":
+            self.refresh_backups(name)
 
     def plan_restore(self, name: str, request: Json) -> RestorePlan:
         """Ask what a restore would do."""

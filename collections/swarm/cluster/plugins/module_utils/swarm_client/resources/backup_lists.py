@@ -15,7 +15,7 @@ from ..api.polling import Tell, ignore
 from ..rules import backup_choice
 from ..rules.remedies import advise_verb
 from .backup_jobs import Backup, JobFailed, Jobs
-from .volumes import make_volume_path
+from .volumes import read_backups
 
 
 @dataclass(frozen=True)
@@ -78,17 +78,15 @@ def pin_time(term: str) -> str:
 
 def read_list(client: Client, name: str) -> BackupList:
     """Return the backups that the cluster knows of."""
-    return parse_answer(BackupList, client.get(make_volume_path(name, "backups")))
+    return parse_answer(BackupList, read_backups(client, name))
 
 
 def refresh_list(jobs: Jobs, name: str) -> BackupList:
     """Let a host read the repository, unless that would wait for a backup or a restore."""
-    running = jobs.client.get(make_volume_path(name, "backups")).get("Job")
-    if not running or running["Action"] == "list":
-        try:
-            jobs.refresh_backups(name)
-        except JobFailed as error:  # another host or the off-site copy may still be able to give the backup
-            jobs.tell(f"Warning: the list of backups may be out of date: {error.text}")
+    try:
+        jobs.refresh_if_idle(name)
+    except JobFailed as error:  # another host or the off-site copy may still be able to give the backup
+        jobs.tell(f"Warning: the list of backups may be out of date: {error.text}")
     return read_list(jobs.client, name)
 
 

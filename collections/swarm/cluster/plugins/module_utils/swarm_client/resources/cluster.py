@@ -1,7 +1,8 @@
-"""Summaries of nodes, services and tasks, and node lookup by name."""
+"""Reads and summarizes the cluster's nodes, services and tasks, and changes its labels."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -9,7 +10,7 @@ from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.reading import ATTEMPTS
 from ..rules.remedies import Action
-from .patch import read
+from .patch import labels_of, read
 
 
 def node_summary(node):
@@ -164,6 +165,24 @@ def task_summary(task, services, nodes):
     }
 
 
+def read_membership(client: Client) -> dict[str, Any]:
+    """Return the Swarm section of /info: what the host knows of itself and of its cluster."""
+    return client.get("/info").get("Swarm") or {}
+
+
+def read_hostnames(client: Client) -> dict[str, str]:
+    """Return the nodes' hostnames by id."""
+    return {node["ID"]: read(node, "Description.Hostname") or "" for node in client.get("/nodes")}
+
+
+def count_running_tasks(client: Client, services: list[dict[str, Any]]) -> list[int]:
+    """Return how many tasks of each service run. The API's number includes those of a host that is down."""
+    down = {node["ID"]: True for node in client.get("/nodes") if _is_down(node)}
+    tasks = client.get("/tasks", filters={"node": down}) if down else []
+    lost = Counter(task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running")
+    return [max(it.get("ServiceStatus", {}).get("RunningTasks", 0) - lost[it.get("ID")], 0) for it in services]
+
+
 def update_spec(client: Client, path: str, change: Callable[[dict[str, Any]], dict[str, Any]]) -> bool:
     """Change the spec of the cluster, a node or a service, and retry after a conflict. Returns whether it differed."""
     for attempts_left in reversed(range(ATTEMPTS)):
@@ -178,6 +197,11 @@ def update_spec(client: Client, path: str, change: Callable[[dict[str, Any]], di
         else:
             return True
     return False
+
+
+def read_labels(client: Client) -> dict[str, str]:
+    """Return the labels of the cluster, which hold its settings."""
+    return labels_of(client.get("/swarm"))
 
 
 def set_labels(client: Client, values: Mapping[str, str]) -> None:

@@ -44,7 +44,8 @@ def argument_spec(fields):
     return {field.name: _spec(field) for field in fields}
 
 
-def _spec(field):
+def _list_rules(field):
+    """Return the keys that the argument spec and the documentation share."""
     spec = {"type": field.type}
     if field.choices:
         spec["choices"] = list(field.choices)
@@ -54,6 +55,11 @@ def _spec(field):
         spec["required"] = True
     if field.elements:
         spec["elements"] = field.elements
+    return spec
+
+
+def _spec(field):
+    spec = _list_rules(field)
     if field.no_log is not None:
         spec["no_log"] = field.no_log
     if field.fields:
@@ -67,15 +73,8 @@ def documentation(fields):
 
 
 def _document(field):
-    entry = {"description": [text.strip() for text in field.describe.split("\n") if text.strip()], "type": field.type}
-    if field.choices:
-        entry["choices"] = list(field.choices)
-    if field.default is not None:
-        entry["default"] = field.default
-    if field.required:
-        entry["required"] = True
-    if field.elements:
-        entry["elements"] = field.elements
+    entry = {"description": [text.strip() for text in field.describe.split("\n") if text.strip()]}
+    entry |= _list_rules(field)
     if field.version_added:
         entry["version_added"] = field.version_added
     if field.fields:

@@ -14,6 +14,11 @@ PATH = "/swarm-agent/v1/images"
 DONE = "done"
 
 
+def list_images(client: Client, name: str) -> list[Json]:
+    """Return what each host has of an image, or without a name all images of all hosts."""
+    return list(client.get(PATH, name=name))
+
+
 def push_image(
     client: Client, reference: str, source: str, nodes: Sequence[str], timeout: float
 ) -> Iterator[tuple[str, str]]:

@@ -83,11 +83,6 @@ def erase(spec, path):
     spec.pop(last, None)
 
 
-def given(params, name):
-    """The value that the user gave for an option or suboption, None when left out."""
-    return read(params, name)
-
-
 def differences(options, before, after):
     """(before, after) of the options in which two specs differ, for a diff."""
     lost, gained = {}, {}
@@ -107,7 +102,7 @@ def plan(options, params, current, blanks=None, whole=False):
     """
     result = Plan(copy.deepcopy(current))
     for option in options:
-        value = given(params, option.name)
+        value = read(params, option.name)
         if value is None and not whole:
             continue
         wanted = option.default if value is None else option.to_api(value)

@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
 from ..api.errors import ClientError
@@ -21,9 +22,6 @@ HUB = "docker.io"
 HUB_SERVER = "https://index.docker.io/v1/"  # Docker Hub's name in config.json and in credential helpers
 LOGIN_LABEL = "swarm.cluster.registry_login"
 HELPER_SECONDS = 60  # a helper may ask for a passphrase
-Login = dict[str, Any]
-"""One item of the option `registry_auth`."""
-
 _LOGINS = {
     "type": "list",
     "elements": "dict",
@@ -41,6 +39,16 @@ REGISTRY_SPEC = {
     "with_registry_auth": {"type": "bool", "default": False},
     "controller_logins": {"type": "list", "elements": "str", "no_log": True},
 }
+
+
+@dataclass(frozen=True)
+class Login:
+    """One item of the option `registry_auth`, or what `docker login` has stored."""
+
+    registry: str
+    username: str | None = None
+    password: str | None = field(default=None, repr=False)
+    identity_token: str | None = field(default=None, repr=False)
 
 
 class LoginError(ClientError):
@@ -62,11 +70,11 @@ def normalize_registry(server: str) -> str:
 
 def encode_login(login: Login) -> str:
     """Encode a login as the value of X-Registry-Auth."""
-    registry = normalize_registry(login["registry"])
+    registry = normalize_registry(login.registry)
     fields = {
-        "username": login.get("username"),
-        "password": login.get("password"),
-        "identitytoken": login.get("identity_token"),
+        "username": login.username,
+        "password": login.password,
+        "identitytoken": login.identity_token,
         "serveraddress": HUB_SERVER if registry == HUB else registry,
     }
     return base64.urlsafe_b64encode(json.dumps({k: v for k, v in fields.items() if v}).encode()).decode()
@@ -116,8 +124,7 @@ def _decode_stored_login(registry: str, entry: Mapping[str, str]) -> Login:
             username, password = base64.b64decode(entry["auth"]).decode().split(":", 1)
         except ValueError:
             raise LoginError(f"the stored login for {registry} is damaged; run docker login {registry}") from None
-    token = entry.get("identitytoken")
-    return {"registry": registry, "username": username, "password": password, "identity_token": token}
+    return Login(registry, username, password, entry.get("identitytoken"))
 
 
 def _ask_helper(helper: str, registry: str) -> Login | None:
@@ -139,8 +146,8 @@ def _ask_helper(helper: str, registry: str) -> Login | None:
     except (ValueError, KeyError, TypeError):
         raise LoginError(f"{program} gave an invalid answer for {registry}") from None
     if username == "<token>":
-        return {"registry": registry, "identity_token": secret}
-    return {"registry": registry, "username": username, "password": secret} if secret else None
+        return Login(registry, identity_token=secret)
+    return Login(registry, username, secret) if secret else None
 
 
 def collect_login_headers(images: Iterable[str], warnings: list[str]) -> list[str]:
@@ -155,9 +162,8 @@ class Logins:
     def __init__(self, params: Mapping[str, Any], warnings: list[str]) -> None:
         self._warnings = warnings
         self._use_docker = bool(params.get("with_registry_auth"))
-        self._headers = {
-            normalize_registry(login["registry"]): encode_login(login) for login in params.get("registry_auth") or []
-        }
+        declared = (Login(**login) for login in params.get("registry_auth") or [])
+        self._headers = {normalize_registry(login.registry): encode_login(login) for login in declared}
         self._declared = set(self._headers)
         self._controller = {
             normalize_registry(json.loads(base64.urlsafe_b64decode(header))["serveraddress"]): header

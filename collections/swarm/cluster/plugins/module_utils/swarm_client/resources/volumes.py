@@ -37,6 +37,11 @@ def list_managed_volumes(client: Client) -> list[Json]:
     return _read_list(client, PATH)
 
 
+def read_backups(client: Client, name: str, **query: object) -> Json:
+    """Return a volume's backups with their repository, health and running job, as the API has them."""
+    return dict(client.get(make_volume_path(name, "backups"), **query))
+
+
 def list_owned_volumes(client: Client, node_id: str) -> list[Json]:
     """Return the volumes whose data is on this node."""
     return [volume for volume in list_managed_volumes(client) if volume["NodeID"] == node_id]

@@ -26,8 +26,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.client import PIECE, Client, join_path
 from swarm_client.api.errors import ClientError, NoAnswer
 from swarm_client.api.polling import poll
-from swarm_client.operations import volume_changes
-from swarm_client.resources import backup_lists
+from swarm_client.resources import backup_lists, volume_changes
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.resources.volumes import PATH, make_volume_path
 from swarm_client.rules import backup_choice

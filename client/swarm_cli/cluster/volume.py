@@ -27,9 +27,9 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api import polling
 from swarm_client.api.client import Client
-from swarm_client.operations import volume_changes
-from swarm_client.operations.volume_changes import Move, Volume, await_arrival, await_group
+from swarm_client.resources import volume_changes
 from swarm_client.resources.cluster import read_labels, set_labels
+from swarm_client.resources.volume_changes import Move, Volume, await_arrival, await_group
 from swarm_client.resources.volumes import PATH, make_volume_path
 from swarm_client.rules.words import format_size, format_stamp
 

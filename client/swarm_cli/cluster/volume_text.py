@@ -9,7 +9,7 @@ from rich.console import Console
 
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
-from swarm_client.operations import volume_changes
+from swarm_client.resources import volume_changes
 from swarm_client.rules.words import format_age, format_size, parse_stamp
 
 

@@ -18,7 +18,8 @@ from swarm_client.api.answers import Json
 from swarm_client.api.client import SOCKET, Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.reading import Access
-from swarm_client.operations import availability, readiness, volume_changes
+from swarm_client.operations import availability, readiness
+from swarm_client.resources import volume_changes
 from swarm_client.resources.cluster import named_node, node_summary, update_spec
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport.endpoint import Endpoint

@@ -14,8 +14,7 @@ from swarm_cli.cluster.console import console_for
 from swarm_cli.swarmctl import build_parser, execute
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.operations import volume_changes
-from swarm_client.resources import backup_jobs
+from swarm_client.resources import backup_jobs, volume_changes
 
 MOVE = MoveInfo(id="m", source="host1", target="host2", phase="prepare", size=2000)
 READY = VolumeInfo(name="db", state="ready", hostname="host1", size=2000, services=["pg"])

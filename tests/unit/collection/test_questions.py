@@ -4,7 +4,7 @@ import pytest
 
 from swarm_agent.model.objects import Service
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.operations import volume_changes
+from swarm_client.resources import volume_changes
 from tests.support.terminal import answering
 
 from .test_history import shop  # noqa: F401

@@ -194,8 +194,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability, volume_changes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volume_changes, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     find_node,
     node_summary,

@@ -219,7 +219,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import (
     backup_reads,
-    volume_changes,
     volume_proof,
     volume_recovery,
 )
@@ -227,7 +226,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
     LostVolume,
     Way,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volume_changes, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import (
     Jobs,
 )

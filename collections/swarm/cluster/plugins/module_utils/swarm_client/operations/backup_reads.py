@@ -11,13 +11,12 @@ from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import Tell
-from ..resources import backup_lists
+from ..resources import backup_lists, volume_changes
 from ..resources.backup_jobs import Backup, Jobs
 from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, read_feature_level
 from ..rules.backup_frames import FrameKind, clean_path
 from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
-from . import volume_changes
 
 LEVEL = 6
 SILENCE = 120.0  # seconds; the manager sends a frame every few seconds

@@ -16,13 +16,13 @@ from ..api.errors import ApiError, ClientError
 from ..api.polling import poll
 from ..api.reading import Access
 from ..deploy.progress import CRON_LABEL, runs_once
-from ..resources import image_copies, volumes
+from ..resources import image_copies, volume_changes, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, read_labels, service_summary, update_spec
 from ..resources.patch import labels_of, read
 from ..resources.volumes import make_volume_path, read_backups
 from ..rules.remedies import Action, advise_verb
-from . import offsite, recovery_plan, restore_plan, volume_changes, volume_recovery
+from . import offsite, recovery_plan, restore_plan, volume_recovery
 from .recovery_plan import CONSTRAINTS, is_lost, is_worse
 from .volume_recovery import LostVolume
 

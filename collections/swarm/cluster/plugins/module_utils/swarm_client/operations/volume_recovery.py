@@ -9,10 +9,9 @@ from dataclasses import dataclass, replace
 from ..api.answers import parse_answer
 from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError
-from ..resources import volumes
+from ..resources import volume_changes, volumes
 from ..resources.backup_jobs import Backup, Jobs
 from ..rules.remedies import Action
-from . import volume_changes
 
 LOST = ("unavailable", "missing")
 """The states of a volume that needs a recovery."""

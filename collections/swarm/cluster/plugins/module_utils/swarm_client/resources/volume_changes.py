@@ -9,11 +9,11 @@ from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
-from ..resources import volumes
-from ..resources.backup_jobs import START_WITHIN
-from ..resources.volumes import make_volume_path
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age
+from . import volumes
+from .backup_jobs import START_WITHIN
+from .volumes import make_volume_path
 
 POLL = 0.3  # seconds
 PROBLEM_FOR = 120.0  # seconds; a new owner reports a problem until the old container has stopped

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from swarm_agent.system.background import end, race, spawn
+from swarm_agent.system.background import end, race, spawn, until_readable
 
 from . import http1
 from .engine_queries import EngineClient
@@ -55,17 +55,11 @@ class SocketServer(abc.ABC):
 
     async def _accept(self) -> None:
         """Accept connections. asyncio's server would lose one that arrives while it closes."""
-        loop, waiting = asyncio.get_running_loop(), asyncio.Event()
         while True:
             try:
                 spawn(self._connections, self._connection(self._socket.accept()[0]), "front-door")
             except BlockingIOError:
-                waiting.clear()
-                loop.add_reader(self._socket, waiting.set)
-                try:
-                    await waiting.wait()
-                finally:
-                    loop.remove_reader(self._socket)
+                await until_readable(self._socket)
             except OSError as error:
                 log.error("cannot accept an API connection: %s", error)
                 await asyncio.sleep(ACCEPT_RETRY)

@@ -23,7 +23,8 @@ import msgspec
 
 from swarm_agent.model.backup.backups import STATE, RepositoryCopy
 from swarm_agent.model.volume.volume_labels import NAME
-from swarm_agent.volumes.store import rename, sync_folder
+from swarm_agent.pki.files import sync_folder
+from swarm_agent.volumes.store import rename
 
 from . import room
 from .errors import BackupError

@@ -19,7 +19,7 @@ from typing import TypeVar
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.stack.logs import KeptRequest, LogNotice, LogOrders, LogQuery, NoticeKind
-from swarm_agent.system.background import end, is_set_within, spawn
+from swarm_agent.system.background import end, is_set_within, spawn, until_readable
 
 from .keeper import LogKeeper
 from .layout import Gap, GapReason
@@ -149,14 +149,9 @@ class HostLogs:
 
     async def _follow_rotations(self) -> None:
         await self._opened.wait()
-        loop, descriptor = asyncio.get_running_loop(), self._open().watches.descriptor
+        descriptor = self._open().watches.descriptor
         while True:
-            fired = asyncio.Event()
-            loop.add_reader(descriptor, fired.set)
-            try:
-                await fired.wait()
-            finally:
-                loop.remove_reader(descriptor)
+            await until_readable(descriptor)
             await asyncio.sleep(SETTLE_SECONDS)
             await self._change(LogKeeper.follow_rotations)
 

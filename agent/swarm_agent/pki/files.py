@@ -44,7 +44,7 @@ def write_vital(path: Path, content: bytes) -> None:
 
 def sync_folder(path: Path) -> None:
     """Make renames in a folder durable."""
-    folder = os.open(path, os.O_RDONLY)
+    folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(folder)
     finally:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
+from swarm_agent.system.background import until_readable
 from swarm_agent.transfers.tunnel import Tunnel
 
 from . import handover, programs
@@ -86,7 +87,7 @@ async def send(tunnel: Tunnel, data: Path, run: Run) -> Outcome:
     with ours, theirs:
         async with programs.started("rsync", *arguments, stdin=run.stdin, pass_fds=[theirs.fileno()]) as outcome:
             theirs.close()
-            await _readable(ours)
+            await until_readable(ours)
             streams = socket.recv_fds(ours, 1, 2)[1]
             if len(streams) != 2:
                 raise ConnectionError(f"rsync did not start: {failure(await outcome, final=True)}")
@@ -141,12 +142,3 @@ def failure(outcome: Outcome, *, final: bool) -> str:
         return ""
     said = "; ".join(line.removeprefix("rsync: ") for line in (at_target or lines)[:SHOWN_LINES])
     return f"rsync ended with status {outcome.status}" + (f": {said[:SHOWN_LENGTH]}" if said else "")
-
-
-async def _readable(connection: socket.socket) -> None:
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(connection, ready.set)
-    try:
-        await ready.wait()
-    finally:
-        loop.remove_reader(connection)

@@ -12,9 +12,9 @@ import os
 import msgspec
 
 from swarm_agent.model.volume.volume_messages import Marker
-from swarm_agent.pki.files import write_private
+from swarm_agent.pki.files import sync_folder, write_private
 
-from .store import VolumeStore, is_other_mount, read_file, sync_folder
+from .store import VolumeStore, is_other_mount, read_file
 
 ATTRIBUTE = "trusted.swarm.stamp"
 NOTE = "stamp.json"

@@ -30,7 +30,7 @@ import msgspec
 
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volume_messages import Marker, SetAside, Transfer
-from swarm_agent.pki.files import write_vital
+from swarm_agent.pki.files import sync_folder, write_vital
 from swarm_agent.system.reserve import RESERVE
 
 from .errors import VolumeError
@@ -188,14 +188,6 @@ def rename(source: Path, target: Path) -> None:
     RESERVE.retry(target, lambda: source.rename(target))
     sync_folder(target.parent)
     sync_folder(source.parent)
-
-
-def sync_folder(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def is_empty(folder: Path) -> bool:

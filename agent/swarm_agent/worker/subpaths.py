@@ -36,7 +36,7 @@ async def for_engine(engine: Engine, mounts: Sequence[Mount]) -> list[Mount]:
             await EngineVolumes(engine).create(mount.source, options.labels)  # an existing one stays as it is
             await asyncio.to_thread(_create, await root_of(engine, mount), options.subpath)
         if engine.api_version < SUBPATH_API:
-            path = await asyncio.to_thread(_inside, await root_of(engine, mount), options.subpath)
+            path = str(await asyncio.to_thread(resolve_subpath, await root_of(engine, mount), options.subpath))
             found[mount.target] = Mount(type="bind", source=path, target=mount.target, read_only=mount.read_only)
             whole, at = replace(options, subpath="", no_copy=True), f"{WHOLE}/{mount.source}"
             found[at] = replace(mount, target=at, read_only=True, volume_options=whole)
@@ -80,8 +80,9 @@ def _create(root: Path, subpath: str) -> None:
         pass
 
 
-def _inside(root: Path, subpath: str) -> str:
+def resolve_subpath(root: Path, subpath: str) -> Path:
+    """Return the real path. Raises VolumeError, because a volume may hold a link to anywhere on the host."""
     path = Path(os.path.realpath(root / subpath))
     if not path.is_relative_to(os.path.realpath(root)):
         raise VolumeError(f"the subpath {subpath} points outside its volume")
-    return str(path)
+    return path

@@ -335,7 +335,7 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     await bench.call("POST", "/secrets/create", {"Name": "key", "Data": base64.b64encode(b"long enough\n").decode()})
     await bench.plan_state(schedule="@hourly")
     await cluster.settle(3600, STATE)
-    first = survivors.find_state_backup(bench.store.view(), "host2")
+    first = survivors.find_volume_backup(bench.store.view(), STATE, "host2")
     packs = [tmp_path / "old.zip", tmp_path / "new.zip"]
     (worker,) = {it.node_id for it in bench.state(STATE).copies} - {"host2"}
     assert state_files.pack(tmp_path / worker, packs[0])

@@ -72,10 +72,10 @@ async def test_only_managers_get_the_password_and_a_failure_is_a_problem(current
     await current.wait(6 * MINUTE)
     assert current.orders("host1") == []
     await current.finish("host3")
-    assert survivors.find_state_backup(current.store.view(), "host3").series == "cluster"
+    assert survivors.find_volume_backup(current.store.view(), STATE, "host3").series == "cluster"
     await current.call("POST", f"{V1}/state-backups")
     await current.call("DELETE", "/secrets/key")
-    assert survivors.find_state_backup(current.store.view(), "host3") is None
+    assert survivors.find_volume_backup(current.store.view(), STATE, "host3") is None
 
 
 @pytest.mark.parametrize(

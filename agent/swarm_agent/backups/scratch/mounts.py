@@ -18,8 +18,8 @@ from pathlib import Path
 from swarm_agent.model.specs import Mount, VolumeOptions
 from swarm_agent.model.volume.merged_folders import files_of
 from swarm_agent.model.volume.project_folders import CONTENT, is_data
-from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.worker import subpaths
+from swarm_agent.worker.subpaths import resolve_subpath
 
 
 def image_of(mount: Mount, restored: Mapping[str, Path]) -> str:
@@ -55,16 +55,8 @@ def _subpath(mount: Mount) -> str:
     return mount.volume_options.subpath if mount.volume_options is not None else ""
 
 
-def _inside(root: Path, subpath: str) -> Path:
-    """A backup may hold a link to anywhere on the host."""
-    path = Path(os.path.realpath(root / subpath))
-    if not path.is_relative_to(os.path.realpath(root)):
-        raise VolumeError(f"the subpath {subpath} points outside its volume")
-    return path
-
-
 def _bind(mount: Mount, root: Path) -> Mount:
-    path = _inside(root, _subpath(mount))
+    path = resolve_subpath(root, _subpath(mount))
     if not path.exists():
         with subpaths.opened(root, _subpath(mount)):
             pass
@@ -75,7 +67,7 @@ def make_empty(name: str, restored: Path, empty: Path, mounts: Sequence[Mount]) 
     """Make the control's folder for a volume. Each mounted folder has the owner and mode of the restored one."""
     empty.mkdir()
     for subpath in {"", *(_subpath(it) for it in mounts if it.source == name)}:
-        if (original := _inside(restored, subpath)).is_dir():
+        if (original := resolve_subpath(restored, subpath)).is_dir():
             with subpaths.opened(empty, subpath) as folder:
                 status = original.stat()
                 os.chown(folder, status.st_uid, status.st_gid)

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarm_agent.pki.files import sync_folder
 from swarm_agent.volumes import programs
-from swarm_agent.volumes.store import sync_folder
 
 from .starts import LABEL, ProofTools
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import node_is_lost
-from swarm_agent.model.backup.backups import CLUSTER, STATE, BackupState, Snapshot
+from swarm_agent.model.backup.backups import CLUSTER, BackupState, Snapshot
 from swarm_agent.model.objects import Node
 from swarm_agent.store.view import Reader
 
@@ -27,8 +27,3 @@ def find_volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snaps
         return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
 
     return jobs.find_newest_backup(replace(state, snapshots=list(filter(survives_loss, state.snapshots))))
-
-
-def find_state_backup(view: Reader, lost_node_id: str) -> Snapshot | None:
-    """Return the newest state backup that survives the node's loss. Files that backup.yml has fetched do not count."""
-    return find_volume_backup(view, STATE, lost_node_id)

@@ -6,6 +6,7 @@ import enum
 from collections.abc import Iterable
 
 from swarm_agent.manager import history
+from swarm_agent.manager.predicates import is_drained
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.image.image_copies import LOCAL, REGISTRY, SPARES, ImageRecord
 from swarm_agent.model.objects import Node, Service
@@ -91,16 +92,12 @@ def _state(view: Reader, record: ImageRecord, without: str) -> tuple[CopyState, 
         return CopyState.EXPOSED, "; ".join(f"{_names(view, [it])[0]}: {record.errors[it]}" for it in failed)
     others = [node for node in view.all(Node) if node.id not in spares and node.id != without]
     if up := [node for node in others if node.status.state == "ready"]:
-        if len(spares) < SPARES or (_is_drained(view.get(Node, without)) and not all(map(_is_drained, up))):
+        if len(spares) < SPARES or (is_drained(view.get(Node, without)) and not all(map(is_drained, up))):
             return CopyState.COPYING, "waiting for the leader to choose a host"
         return CopyState.EXPOSED, "the cluster makes another spare copy after the host is removed"
     if others:
         return CopyState.EXPOSED, f"no other host is up; bring back {_names(view, [others[0].id])[0]}"
     return CopyState.EXPOSED, "the cluster has no other host; add one, or use a registry"
-
-
-def _is_drained(node: Node | None) -> bool:
-    return node is not None and node.spec.availability == "drain"
 
 
 def _names(view: Reader, node_ids: Iterable[str]) -> list[str]:

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator, Mapping
 
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.routes.floating import floating_addresses
+from swarm_agent.manager.routes.probe import collect_addresses
 from swarm_agent.model.host.losses import BAD, OK, WARNING, LossFinding
 from swarm_agent.model.objects import Node
-from swarm_agent.model.report import host_use
 from swarm_agent.model.routing.routes import is_router
 
 from .simulation import LossSimulation
@@ -23,9 +23,9 @@ def findings(run: LossSimulation, names: Mapping[str, Collection[str]]) -> Itera
     routers = run.after.find(Node, router="yes")
     others = [node for node in routers if not node_is_lost(node)]
     floating = {one.address: bool(one.holders or one.standby) for one in floating_addresses(run.after)}
-    alive = {address for node in others for address in _addresses(node)} | set(filter(floating.get, floating))
-    dead = {*floating, *(address for node in routers for address in _addresses(node))} - alive
-    own = floating.keys() | set().union(*map(_addresses, run.nodes))
+    alive = {address for node in others for address in collect_addresses(node)} | set(filter(floating.get, floating))
+    dead = {*floating, *(address for node in routers for address in collect_addresses(node))} - alive
+    own = floating.keys() | set().union(*map(collect_addresses, run.nodes))
     own -= alive
     for name, addresses in ((name, set(names[name])) for name in sorted(names)):
         if not others:
@@ -58,10 +58,3 @@ def _unknown(name: str, address: str) -> LossFinding:
 def is_unknown(finding: LossFinding) -> bool:
     """Whether the cluster cannot tell where the name leads."""
     return finding.cost == f"perhaps {finding.name}"
-
-
-def _addresses(node: Node) -> set[str]:
-    return {
-        node.status.addr,
-        *(use.subnet for use in node.host_uses if use.kind in (host_use.MEMBER, host_use.ADDRESS)),
-    }

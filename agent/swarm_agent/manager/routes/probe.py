@@ -168,7 +168,7 @@ def revise_verdict(cached: NameVerdict, of_zone: Sequence[NameVerdict], overrule
 
 
 def _about(address: str, answer: PortAnswer, nodes: Sequence[Node]) -> str:
-    owners = sorted((node for node in nodes if address in _addresses(node)), key=is_router)
+    owners = sorted((node for node in nodes if address in collect_addresses(node)), key=is_router)
     symptom = (
         "another web server answers on its port 80" if answer is PortAnswer.OTHER else "its port 80 does not answer"
     )
@@ -180,6 +180,6 @@ def _about(address: str, answer: PortAnswer, nodes: Sequence[Node]) -> str:
     return f"which is the router {host}, but {symptom}"
 
 
-def _addresses(node: Node) -> set[str]:
+def collect_addresses(node: Node) -> set[str]:
     own = (use.subnet for use in node.host_uses if use.kind in (host_use.MEMBER, host_use.ADDRESS))
     return {node.status.addr, *own}

@@ -33,7 +33,19 @@ class Blob(Declaration):
 
     def work(self):
         """Create, update or remove the object."""
-        self.name = declare(self, self.kind)
+        params = self.params
+        blobs = Blobs(self, self.kind)
+        if params["state"] == "absent":
+            blobs.absent(params["name"], params["versioned"])
+            return
+        wanted = Wanted(
+            params["name"], content(params, params["name"]), params["labels"], params["versioned"],
+            params.get("force", False),
+            "golang" if params["template"] else "",
+        )  # fmt: skip
+        self.name = self.retry(lambda: blobs.present(wanted))
+        if params["versioned"]:
+            blobs.prune(params["name"], params["versions_to_keep"])
 
     def result(self):
         """Return the name and id of the object that holds the content."""
@@ -63,21 +75,3 @@ def content(params, name):
         return base64.b64decode(params["data_base64"], validate=True)
     except ValueError:
         raise ValueError(f"data_base64 of {name} is not base64") from None
-
-
-def declare(declaration, kind):
-    """Reconcile the secret or config. Returns the name of the object that holds the content, or "" if absent."""
-    params = declaration.params
-    blobs = Blobs(declaration, kind)
-    if params["state"] == "absent":
-        blobs.absent(params["name"], params["versioned"])
-        return ""
-    wanted = Wanted(
-        params["name"], content(params, params["name"]), params["labels"], params["versioned"],
-        params.get("force", False),
-        "golang" if params["template"] else "",
-    )  # fmt: skip
-    name = declaration.retry(lambda: blobs.present(wanted))
-    if params["versioned"]:
-        blobs.prune(params["name"], params["versions_to_keep"])
-    return name

@@ -78,12 +78,7 @@ class LocalNode(Declaration):
 
     def wait_while_pending(self):
         """Wait until the host is not pending, and return its Swarm info. Raises ClientError if it is stuck."""
-
-        def ask():
-            swarm = self.swarm()
-            return self.state(swarm) != "pending", swarm
-
-        swarm = self._until(ask)
+        swarm = self._await_membership(lambda swarm: self.state(swarm) != "pending")
         if self.state(swarm) in ("locked", "error"):
             raise ClientError(
                 f"this host's membership is {self.state(swarm)!r}: {swarm.get('Error') or 'unlock it first'}"
@@ -131,9 +126,9 @@ class LocalNode(Declaration):
                 self._request_join(remote, token)
             except ApiError as error:
                 # 503: the manager is unreachable, or the join is still running. Other errors apply to all managers.
-                if error.status != 503 or self._wait_for_join(self.params["wait_timeout"] / len(remotes)):
-                    if error.status != 503:
-                        raise
+                if error.status != 503:
+                    raise
+                if self._wait_for_join(self.params["wait_timeout"] / len(remotes)):
                     return
                 failures.append(f"{remote}: {error.reason}")
                 continue
@@ -211,12 +206,7 @@ class LocalNode(Declaration):
 
     def wait_for(self, state):
         """Wait until the host is in this state. For "active", also wait for its node id."""
-
-        def ask():
-            swarm = self.swarm()
-            return self.state(swarm) == state and (state != "active" or bool(swarm.get("NodeID"))), swarm
-
-        return self._until(ask)
+        return self._await_membership(lambda it: self.state(it) == state and (state != "active" or it.get("NodeID")))
 
     def addresses(self):
         """Return the address and availability fields of an init or join request."""
@@ -236,9 +226,10 @@ class LocalNode(Declaration):
         self.client.post("/swarm/leave", force=1)
         return False
 
-    def _until(self, ask):
+    def _await_membership(self, is_done):
         def told():
-            done, swarm = ask()
+            swarm = self.swarm()
+            done = is_done(swarm)
             return done, swarm if done else f"{self.state(swarm)} {swarm.get('Error', '')}".strip()
 
         return self.wait_until(told, "this host's membership is still changing")

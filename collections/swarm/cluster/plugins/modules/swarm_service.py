@@ -167,10 +167,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     service_plan,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS, OPTIONS
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import PAUSED
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 
 STATES = ("present", "absent", "scaled", "restarted", "rolled_back", "executed")
-PAUSED = ("paused", "rollback_paused")
 
 
 class Service(Declaration):

@@ -145,7 +145,6 @@ def create(declaration, name, body):
 
 def remove(declaration, found):
     """Remove a network. Retries until stopping tasks have left it."""
-    seen = []
 
     def ask():
         try:
@@ -156,7 +155,6 @@ def remove(declaration, found):
             # Stopping tasks release the network soon, but a service does not.
             if error.kind != Kind.USED_BY_TASK:
                 raise
-            seen.append(error.reason)
             return False, error.reason
         return True, ""
 

@@ -128,10 +128,8 @@ class Tunnel:
     def open(self, timeout: float) -> Iterator[Tunnel]:
         """Log in, and check that the socket answers within `timeout` seconds. Raises ClientError with ssh's message."""
         with contextlib.ExitStack() as stack:
-            folder, errors = (
-                stack.enter_context(make_private_folder()),
-                stack.enter_context(tempfile.TemporaryFile("a+b")),
-            )
+            folder = stack.enter_context(make_private_folder())
+            errors = stack.enter_context(tempfile.TemporaryFile("a+b"))
             control = [] if self._is_shared() else ["-S", f"{folder}/c"]
             if control:
                 self.path = f"{folder}/f"
@@ -202,10 +200,8 @@ class KeyTunnel(Tunnel):
     def open(self, timeout: float) -> Iterator[Tunnel]:
         """Log in, and check that the agent answers within `timeout` seconds. Raises ClientError."""
         with contextlib.ExitStack() as stack:
-            folder, errors = (
-                stack.enter_context(make_private_folder()),
-                stack.enter_context(tempfile.TemporaryFile("a+b")),
-            )
+            folder = stack.enter_context(make_private_folder())
+            errors = stack.enter_context(tempfile.TemporaryFile("a+b"))
             logins, numbers = stack.enter_context(contextlib.ExitStack()), itertools.count(1)
 
             def add_login() -> list[str]:

@@ -116,6 +116,7 @@ nav:
           - reference/certificates.md
       - Data:
           - reference/volumes.md
+          - reference/hosts-in-use.md
           - reference/backups.md
           - reference/retention.md
           - reference/proofs.md

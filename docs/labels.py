@@ -135,6 +135,7 @@ OTHERS = {
             "reference/project-folders",
         ),
         Row("swarm.volumes.folder", "on a mount that replaces an anonymous volume", "reference/deploy-data"),
+        Row("swarm.volumes.reserved", "on a container that keeps a name from Compose", "reference/volumes"),
         Row("swarm.volumes.holder", "on the container that protects unused volumes from a prune", "reference/volumes"),
         Row(
             "swarm.volumes.path swarm.volumes.owner",

@@ -20,7 +20,7 @@ from swarm_agent.model.volume.volume_messages import MovePhase
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.view import Change, Reader
 
-from . import offsite, proofs, state_backups
+from . import offsite, proofs, state_backups, writers
 from .rows import GroupedRows
 from .schema import BackupRow, MoveRow, OffsiteRow, Problem, ProofRow, VolumeRow
 
@@ -92,6 +92,7 @@ def _row(view: Reader, info: VolumeInfo, backups: BackupHealth, proof: ProofHeal
     users = (view.by_name(Service, name) for name in info.services)
     notes = [info.problem, passing, _failed_move(info), backups.problem, backups.warning, proof.problem]
     notes += [copy.problem and f"the off-site copy: {copy.problem}", *map(_copy, info.copies)]
+    notes += [problem.reason for problem in writers.find_problems(info)]
     return VolumeRow(
         id=info.id,
         name=info.name,
@@ -112,6 +113,8 @@ def _problems_of(info: VolumeInfo, backups: BackupHealth, proof: ProofHealth) ->
         text = _UNUSABLE.get(info.state, "the volume needs attention")
         severity = "bad" if info.state in _UNUSABLE else "warning"
         yield Problem(kind="volume", id=info.id, name=info.name, text=text, reason=info.problem, severity=severity)
+    else:
+        yield from writers.find_problems(info)
     if backups.failed or backups.overdue:
         text, severity = ("its backup is overdue", "bad") if backups.overdue else ("its backup failed", "warning")
         yield Problem(kind="backup", id=info.id, name=info.name, text=text, reason=backups.problem, severity=severity)

@@ -51,10 +51,10 @@ def _list_sockets(protocol: str) -> Iterator[tuple[str, BoundPort]]:
             for columns in map(str.split, lines):
                 if columns[3] == _SERVING[protocol]:
                     address, _, number = columns[1].partition(":")
-                    yield f"socket:[{columns[9]}]", BoundPort(int(number, 16), protocol, _parse_address(address))
+                    yield f"socket:[{columns[9]}]", BoundPort(int(number, 16), protocol, parse_address(address))
 
 
-def _parse_address(text: str) -> str:
+def parse_address(text: str) -> str:
     """The kernel prints each 4 bytes as a number in the host's byte order."""
     words = (struct.pack("=I", int(text[start : start + 8], 16)) for start in range(0, len(text), 8))
     return normalize_address(str(ipaddress.ip_address(b"".join(words))))

@@ -55,36 +55,40 @@ class HolderContainer:
                         await asyncio.to_thread(RESERVE.take_back, folder, size)
             for container in present:
                 if container is not fitting:
-                    await self._remove(container.id)
+                    await remove_container(self._engine, container.id)
             if present and not names:
                 with contextlib.suppress(EngineRefusal):
                     await self._engine.ask("DELETE", f"/images/{IMAGE}")
 
     async def _start(self, names: set[str]) -> None:
         name = f"{VOLUMES_HOLDER}{secrets.token_hex(4)}"
-        try:
-            await self._engine.ask("GET", f"/images/{IMAGE}/json")
-        except EngineRefusal:
-            await self._import_image()
+        await require_empty_image(self._engine, IMAGE)
         await self._engine.ask("POST", "/containers/create", {"name": name}, _container(names))
         try:
             await self._engine.ask("POST", f"/containers/{name}/start")
         except EngineRefusal:
-            await self._remove(name)
+            await remove_container(self._engine, name)
             raise
 
-    async def _import_image(self) -> None:
-        async with self._engine.open("POST", "/images/create", {"fromSrc": "-", "repo": IMAGE}, EMPTY_TAR) as reply:
-            answer = await reply.read()
-        if reply.status >= 400:
-            raise refusal(reply.status, answer)
 
-    async def _remove(self, container: str) -> None:
-        try:
-            await self._engine.ask("DELETE", f"/containers/{container}", {"force": "1"})
-        except EngineRefusal as error:
-            if error.status != 404:
-                raise
+async def require_empty_image(engine: EngineHttp, image: str) -> None:
+    """Create an image without files under this name, unless the engine has it."""
+    with contextlib.suppress(EngineRefusal):
+        await engine.ask("GET", f"/images/{image}/json")
+        return
+    async with engine.open("POST", "/images/create", {"fromSrc": "-", "repo": image}, EMPTY_TAR) as reply:
+        answer = await reply.read()
+    if reply.status >= 400:
+        raise refusal(reply.status, answer)
+
+
+async def remove_container(engine: EngineHttp, container: str) -> None:
+    """Remove a container if it exists, and keep its volumes."""
+    try:
+        await engine.ask("DELETE", f"/containers/{container}", {"force": "1"})
+    except EngineRefusal as error:
+        if error.status != 404:
+            raise
 
 
 def _container(names: set[str]) -> dict[str, Any]:

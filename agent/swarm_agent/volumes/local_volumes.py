@@ -40,6 +40,8 @@ from swarm_agent.transfers.tunnel import Tunnel
 from . import moves, reports
 from .engine_volumes import ANONYMOUS, EngineVolumes
 from .errors import VolumeBusy, VolumeError
+from .foreign.starts import list_written, require_no_copy
+from .foreign.watch import ForeignWatch
 from .holder import HolderContainer
 from .jobs import PROGRESS_INTERVAL, Jobs
 from .moves import FetchImage, PassRequest, PassVerdict
@@ -77,6 +79,7 @@ class LocalVolumes:
         self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
         self._sizes = Sizes(self._wake.set)
         self._holder = HolderContainer(self.engine)
+        self._foreign = ForeignWatch(self.engine, lambda: self.owned, self._wake.set, self._hold_idle)
         self._use_changed = asyncio.Event()
         self._pruning = asyncio.Lock()
         self._scratch: set[str] = set()  # the folders in use
@@ -85,6 +88,8 @@ class LocalVolumes:
     def order(self, orders: VolumeOrders) -> None:
         if (orders.own, orders.send) != (self._orders.own, self._orders.send) or not self._loops:
             self._use_changed.set()
+        if _names(orders.own) != self.owned:
+            self._foreign.wake()
         self._orders = orders
         self._wake.set()
         if not self._loops:
@@ -92,6 +97,8 @@ class LocalVolumes:
             spawn(self._loops, self._follow_engine(), "volume events")
             spawn(self._loops, self._sizes.run(), "volume sizes")
             spawn(self._loops, self._follow_use(), "volume holder")
+            spawn(self._loops, self._foreign.follow_events(), "events of foreign containers")
+            spawn(self._loops, self._foreign.run(), "foreign containers")
 
     async def stop(self, *, leave: bool = False) -> None:
         """Markers and data stay, also when the host leaves its cluster."""
@@ -101,6 +108,8 @@ class LocalVolumes:
         if leave:
             with contextlib.suppress(EngineError):
                 await self._holder.change(lambda _: ())
+            with contextlib.suppress(EngineError):
+                await self._foreign.release_all()
 
     @property
     def owned(self) -> set[str]:
@@ -203,6 +212,12 @@ class LocalVolumes:
             lambda held: [name for name in current if wants(name, name in held) and store.data(name).is_dir()]
         )
 
+    async def _hold_idle(self) -> None:
+        """Hold the idle volumes now, without the usual delay."""
+        idle = self.owned - await self._engine.in_use(self.owned)
+        async with self._pruning:
+            await self._hold(lambda name, held: held or name in idle)
+
     async def _follow_use(self) -> None:
         """Hold the volumes that are idle, and those whose tasks a move is about to stop."""
         idle: dict[str, float] = {}  # → since when
@@ -250,7 +265,11 @@ class LocalVolumes:
                         await self._require_alone(name, may_share)
                 elif held.is_marked and held.marker is not None and held.marker.state is MarkerState.SEALED:
                     raise VolumeBusy(sealed_text(name, held.marker))
+            if may_share is not None:
+                await require_no_copy(self.engine, task)
             yield
+        if list_written(task):
+            self._foreign.wake()
 
     async def _require_alone(self, name: str, may_share: Callable[[str], bool]) -> None:
         for user in await self._engine.running(name):
@@ -391,6 +410,7 @@ class LocalVolumes:
             reports.found(it, usages.get(name), users.get(name, []), errors.get(name), owns.get(name), name in moving)
             for name, it in held.items()
         ]
+        found = [reports.add_writers(it, self._foreign.writers.get(it.name, [])) for it in found]
         sending = [
             reports.sent(it, self._jobs.prepared(it), held.get(it.name), errors.get(it.name)) for it in orders.send
         ]

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.model import times
 from swarm_agent.model.volume.volume_labels import MAX_REPORTED
 from swarm_agent.model.volume.volume_messages import (
+    ForeignWriter,
     Found,
     MarkerState,
     MovePhase,
@@ -63,6 +64,11 @@ def found(
         doubt=held.doubt(own.stamp if own is not None and own.generation == held.generation else 0),
     )
     return measured(entry, usage if exists or entry.replaced else None)
+
+
+def add_writers(entry: Found, writers: Sequence[ForeignWriter]) -> Found:
+    """Return the entry with its worst writers."""
+    return replace(entry, writers=sorted(writers, key=lambda it: (not it.is_copy, not it.runs))[:MAX_CONTAINERS])
 
 
 def sent(order: Transfer, prepared: int | str | None, held: Holding | None, error: Exception | None) -> MoveProgress:

@@ -47,6 +47,7 @@ def describe(view: Reader, volume: Volume, services: Sequence[Service] | None = 
         failed_arrival=volume.failed_arrival,
         stack=volume.labels.get(STACK, ""),
         data_generation=volume.descends_from or volume.generation,
+        writers=found.writers if found is not None else [],
     )
 
 

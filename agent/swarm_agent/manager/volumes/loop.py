@@ -46,6 +46,7 @@ class VolumeLoop(SingleLoop):
         self._latest = reports.latest(VolumeReport)
         self._unstored = set(self._latest)
         self._current: set[str] = set()  # nodes whose stored report is from their present session
+        self._level = 0  # at which the reports were stored
         self._free_at: dict[str, float] = {}
         reports.listen(VolumeReport, self._reported)
 
@@ -85,8 +86,10 @@ class VolumeLoop(SingleLoop):
         """Store the reports that are due, and drop those of removed nodes. Returns the seconds until the next one."""
         view, now = self._store.view(), asyncio.get_running_loop().time()
         self._free_at = {node_id: at for node_id, at in self._free_at.items() if at > now}
+        if self._level != levels.current(view):  # a higher level stores more of a report
+            self._level, self._unstored = levels.current(view), set(self._latest)
         sent = {node_id: self._latest[node_id] for node_id in sorted(self._unstored - self._free_at.keys())}
-        reports = {node_id: bounded(report) for node_id, report in sent.items()}
+        reports = {node_id: bounded(report, self._level) for node_id, report in sent.items()}
         changed = [node_id for node_id, report in reports.items() if report != report_of(view, node_id)]
         gone = [host.id for host in view.all(HostVolumes) if view.get(Node, host.id) is None]
 

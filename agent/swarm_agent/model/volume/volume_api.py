@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from swarm_agent.model.base import Object, always
 
+from .volume_messages import ForeignWriter
 from .volumes import FailedArrival
 
 
@@ -97,6 +98,7 @@ class VolumeInfo(Object, frozen=True):
     offsite: OffsiteInfo | None = None  # None if the off-site copy does not cover it
     stack: str = ""  # that created it
     data_generation: int = 0  # the generation in which its data began; a restore or an import raises it, a move not
+    writers: list[ForeignWriter] = []
 
 
 class MoveRequest(Object, frozen=True):

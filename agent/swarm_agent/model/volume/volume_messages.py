@@ -30,6 +30,15 @@ class Marker(Object, frozen=True):
     sealed_by: str = ""  # the move's id
 
 
+class ForeignWriter(Object, frozen=True):
+    """A container that is no task, and mounts a managed volume writable."""
+
+    name: str
+    is_copy: bool = False  # it has the program of one of the volume's tasks
+    runs: bool = False
+    starts_at_boot: bool = False
+
+
 class Found(Object, frozen=True):
     """A name that has an engine volume or a marker on the host. Anonymous volumes are not reported."""
 
@@ -45,6 +54,7 @@ class Found(Object, frozen=True):
     stamp: int = 0  # a count that rises over time within one generation (volumes/stamps.py)
     doubt: str = ""  # why the folder may not hold the latest data, although its marker fits
     beside: list[str] = []  # folders of running tasks, inside or around its own, that are anonymous volumes
+    writers: list[ForeignWriter] = []  # stored from level 7 on
 
 
 class SetAside(Object, frozen=True):

@@ -90,7 +90,8 @@ class HostContainer(msgspec.Struct, frozen=True, rename="pascal"):
         """A task's service, or the name that a service of Compose would have in a stack."""
         if self.task_id:
             return self.get_label(SERVICE_NAME)
-        return f"{self.project}_{self.compose_service}" if self.project and not self.is_one_off else ""
+        name = f"{self.project}_{self.compose_service}".replace(".", "-")
+        return name if self.project and not self.is_one_off else ""
 
     @property
     def written(self) -> dict[str, str]:

@@ -16,7 +16,8 @@ from ..resources.service import IMAGE, PLATFORMS, Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
-from .checks.hosts_in_use import list_written_volumes
+from .changes import CreateNetwork, Plan
+from .checks.hosts_in_use import expand_slots, list_publications, list_written_volumes
 from .checks.ownership import is_declared
 from .data import folder_reading
 from .data.backup_plans import BEFORE
@@ -100,10 +101,19 @@ def _survey_hosts(access: Access, desired: Desired, state: State) -> tuple[HostS
     names: set[str] = set()
     ports: set[str] = set()
     for given in desired.services.values():
-        names |= list_written_volumes(given)
+        named = (it["source"] for it in given["mounts"] if it["type"] == "volume" and it.get("source"))
+        names |= expand_slots(named, given.get("replicas"))
         ports |= {f"{it['published_port']}/{it['protocol']}" for it in given["publish"] if it["published_port"]}
     missing = {entry["name"] for entry in desired.networks.values()} - state.networks.keys()
     return survey_hosts(access.client, desired.name, names, ports, missing)
+
+
+def add_survey(client: Client, state: State, plan: Plan) -> State:
+    """Return the state with a survey for a plan that no files describe, such as a rollback's."""
+    specs = [change.spec for change in plan.services.values()]
+    ports = {f"{it.number}/{it.protocol}" for it in list_publications(specs)}
+    missing = {change.name for change in plan.changes if isinstance(change, CreateNetwork)}
+    return replace(state, survey=survey_hosts(client, state.stack, list_written_volumes(specs), ports, missing))
 
 
 def _list_build_folders(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:

@@ -96,7 +96,7 @@ _ROWS = (
     *_make_internal_rows(Place.CLUSTER, 1, "swarm.cluster.restore"),  # a state of any level may be restored
     *_make_internal_rows(Place.SECRET, 1, "swarm.cluster.content", "swarm.deploy.holder"),
     *_make_internal_rows(Place.HOST, 1, "swarm.agent.version", "swarm.agent.reboot", "swarm.volumes.holder"),
-    *_make_internal_rows(Place.HOST, 1, "swarm.content.image", "swarm.content.task"),
+    *_make_internal_rows(Place.HOST, 1, "swarm.content.image", "swarm.content.task", "swarm.volumes.reserved"),
     *_make_internal_rows(Place.HOST, 5, "swarm.proof.folder"),
 )
 

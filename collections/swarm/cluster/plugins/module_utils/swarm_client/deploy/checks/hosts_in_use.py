@@ -1,14 +1,169 @@
-"""Finds the volumes, ports and network names of a plan that something outside the cluster uses. No I/O."""
+"""Finds the volumes, ports and network names of a plan that something outside the cluster uses. No I/O.
+
+Only what the stack does not have yet needs consent, so a long-standing neighbour stops no deployment.
+"""
 
 from __future__ import annotations
 
+import ipaddress
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
 from ...api.answers import Json
-from ..state import SLOT
+from ...resources.constraints import meets_constraints
+from ...resources.patch import labels_of, read
+from ...resources.survey import Container, HostSurvey, Port
+from ...rules.findings import Finding, Kind, Severity
+from ...rules.writers import advise_stopping
+from ..changes import CreateNetwork, Plan
+from ..state import SLOT, State, list_mounts
+from ..traffic.public_ports import list_port_addresses
+
+PORT = Kind("port", Severity.CONSENT, "a port", "A container or a program of a host serves a newly published port.")
+WRITER = Kind(
+    "writer", Severity.CONSENT, "a volume", "A container outside the cluster writes to a volume that the stack gains."
+)
+COPY = Kind("copy", Severity.ERROR, "a service", "A container outside the cluster runs the service on its data.")
+NETWORK = Kind("network", Severity.ERROR, "a network", "The manager's engine has a network of a new network's name.")
+UNSEEN = Kind("unseen-host", Severity.WARNING, "a host", "A host cannot tell what uses the new ports and volumes.")
 
 
-def list_written_volumes(given: Json) -> set[str]:
-    """Return the named volumes that the tasks of a translated service may write to."""
-    writable = (mount for mount in given["mounts"] if mount["type"] == "volume" and not mount.get("readonly"))
-    sources = {mount["source"] for mount in writable if mount.get("source")}
-    slots = range(1, (given.get("replicas") or 1) + 1)
+@dataclass(frozen=True)
+class Publication:
+    """A port of a service, and where it is open."""
+
+    number: int
+    protocol: str
+    is_host_mode: bool
+    subnets: tuple[str, ...]  # empty for all addresses
+    constraints: tuple[str, ...]
+
+    def covers(self, node: Json, port: Port) -> bool:
+        """Return whether it gets traffic that is meant for this port of a node."""
+        if (self.number, self.protocol) != (port.number, port.protocol):
+            return False
+        overlaps = not (self.subnets and port.address) or any(_has_address(it, port.address) for it in self.subnets)
+        return overlaps and meets_constraints(node, self.constraints)
+
+
+def _has_address(subnet: str, address: str) -> bool:
+    try:
+        return ipaddress.ip_address(address) in ipaddress.ip_network(subnet.strip(), strict=False)
+    except ValueError:  # the cluster refuses it
+        return False
+
+
+def list_publications(specs: Iterable[Json]) -> set[Publication]:
+    """Return the ports whose numbers these services choose."""
+    found = set()
+    for spec in specs:
+        on_nodes = tuple(filter(None, labels_of(spec).get("swarm.publish.nodes", "").split(",")))
+        with_tasks = tuple(read(spec, "TaskTemplate.Placement.Constraints") or ())
+        for port in (it for it in read(spec, "EndpointSpec.Ports") or () if it.get("PublishedPort")):
+            is_host_mode, subnets = port.get("PublishMode") == "host", tuple(list_port_addresses(spec, port))
+            constraints, protocol = with_tasks if is_host_mode else on_nodes, port.get("Protocol") or "tcp"
+            found.add(Publication(port["PublishedPort"], protocol, is_host_mode, subnets, constraints))
+    return found
+
+
+def expand_slots(sources: Iterable[str], replicas: int | None) -> set[str]:
+    """Return the names that these volumes have in all slots of a service."""
+    slots = range(1, (replicas or 1) + 1)
     return {SLOT.sub(str(slot), name) for name in sources for slot in (slots if "{{" in name else (1,))}
+
+
+def list_written_volumes(specs: Iterable[Json]) -> set[str]:
+    """Return the named volumes that these services may write to."""
+    names: set[str] = set()
+    for spec in specs:
+        writable = (it for it in list_mounts(spec) if it.get("Type") == "volume" and not it.get("ReadOnly"))
+        names |= expand_slots((it.get("Source", "") for it in writable), read(spec, "Mode.Replicated.Replicas"))
+    return names - {""}
+
+
+def check_hosts(state: State, plan: Plan, moves_project: bool = False) -> Iterator[Finding]:
+    """Yield the conflicts. With `moves_project`, the Compose project of the stack's name will make way."""
+    planned = [change.spec for change in plan.services.values()]
+    present = [service["Spec"] for service in state.services.values()]
+    published = list_publications(present)
+    new_ports = list_publications(planned) - published
+    new_volumes = list_written_volumes(planned) - list_written_volumes(present)
+    nodes = {node["ID"]: node for node in state.nodes}
+    for whole in state.survey:
+        host = _omit_project(whole, state.stack) if moves_project else whole
+        if host.error and (new_ports or new_volumes):
+            fact = f"cannot check whether something on {host.hostname} uses the new ports or volumes: {host.error}"
+            yield Finding(UNSEEN, host.hostname, fact)
+        yield from _check_ports(host, nodes.get(host.node_id, {}), new_ports, published)
+        yield from _check_writers(host, state, plan, new_volumes)
+        if host.node_id == state.manager:  # other hosts give the overlay's bridge another name
+            yield from _check_networks(host, plan)
+
+
+def _omit_project(host: HostSurvey, project: str) -> HostSurvey:
+    moved = [it for it in host.containers if it.project == project and not it.is_one_off]
+    if not any(it.has_run for it in moved):
+        return host
+    containers = tuple(it for it in host.containers if it not in moved)
+    return replace(host, containers=containers, networks=tuple(it for it in host.networks if it.project != project))
+
+
+def _name_container(container: Container) -> str:
+    project = f" of the Compose project {container.project}" if container.project else ""
+    return f"container {container.name}{project}" if container.name else "a container outside the cluster"
+
+
+def _check_ports(host: HostSurvey, node: Json, new: set[Publication], old: set[Publication]) -> Iterator[Finding]:
+    holders = [(it.port, f"the program {it.process}" if it.process else "a program") for it in host.listeners]
+    holders += [(port, _name_container(it)) for it in host.containers for port in it.ports]
+    for port, holder in holders:
+        taking = [it for it in new if it.covers(node, port)]
+        taken = [it for it in old if it.covers(node, port) and not it.is_host_mode]
+        if not taking or any(port.address or not it.subnets for it in taken):  # the stack has all its clients already
+            continue
+        subject = f"{port.number}/{port.protocol}".removesuffix("/tcp")
+        fact = f"{holder} on {host.hostname} serves port {subject}"
+        remedy = "Publish another port, or free this one first."
+        if all(it.is_host_mode for it in taking):  # it takes nothing, and other hosts may have room
+            yield Finding(PORT, subject, f"{fact}, so no task can publish it there", remedy).to_warning()
+        else:
+            yield Finding(PORT, subject, f"{fact}, and the stack would take its clients", remedy)
+
+
+def _check_writers(host: HostSurvey, state: State, plan: Plan, new_volumes: set[str]) -> Iterator[Finding]:
+    elsewhere = {it["Name"] for it in state.volumes if it.get("NodeID") not in (None, "", host.node_id)}
+    for container in (it for it in host.containers if it.runs or it.starts_at_boot):
+        who = f"{_name_container(container)} on {host.hostname}"
+        who += "" if container.runs else " starts at the next boot, and then"
+        stopping = advise_stopping(container.name) if container.name else "ask an administrator to stop it"
+        if short := state.to_short_name(container.copy_of):
+            fact = f"{who} runs a second {short} on the same data"
+            finding = Finding(COPY, short, fact, f"No new task starts beside it; {stopping}")
+            yield finding if short in plan.services else finding.to_warning()
+        written = {mount.source for mount in container.mounts if mount.is_writable}
+        for name in sorted(written & (new_volumes - elsewhere)):
+            remedy = f"Two writers can destroy a database; {stopping}"
+            yield Finding(WRITER, name, f"{who} can write to volume {name}", remedy)
+
+
+def _check_networks(host: HostSurvey, plan: Plan) -> Iterator[Finding]:
+    taken = {network.name for network in host.networks}
+    for new in (it for it in plan.changes if isinstance(it, CreateNetwork) and it.name in taken):
+        fact = f"{new.place}: {host.hostname} has a network {new.name} that is not the cluster's"
+        remedy = (
+            f"Give the stack's network another `name`. If no container needs the old one, not even a stopped one, "
+            f"run `docker network rm {new.name}` on that host."
+        )
+        yield Finding(NETWORK, new.name, fact, remedy)
+
+
+def describe_local_network(state: State, name: str) -> str:
+    """Return why an external network cannot be created under its name, and what to do; "" if it can."""
+    for host in state.survey:
+        if host.node_id == state.manager and any(network.name == name for network in host.networks):
+            return (
+                f"network {name} exists only in the engine of {host.hostname}, and tasks can join only the cluster's "
+                f"networks. Create one with `swarm docker network create -d overlay --attachable {name}-cluster`, and "
+                f"give that as its `name`. `swarm docker network connect {name}-cluster CONTAINER` adds a container."
+            )
+    return ""

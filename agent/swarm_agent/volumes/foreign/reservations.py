@@ -1,0 +1,80 @@
+"""Occupies the names of Compose's containers, so that `docker compose up` fails before it reaches a task's data.
+
+Every version of Compose stops at a name that is taken. The occupying container has none of Compose's labels, so
+`down` and `--remove-orphans` do not see it. It runs, so a prune spares it. It keeps its name without the agent and
+through a reboot.
+
+A name is reserved while the host has a container of the service, even an ended one. That bridges restarts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
+from swarm_agent.volumes.engine_volumes import EngineVolume
+from swarm_agent.volumes.holder import remove_container, require_empty_image, sleeper
+
+from .containers import PROJECT, RESERVED_FOR, HostContainer, find_original
+
+log = logging.getLogger(__name__)
+
+IMAGE = "swarm-reserved-name"
+_TEMPORARY = re.compile(r"^[0-9a-f]{12}_")  # Compose puts it before the name while it recreates a container
+
+Names = dict[str, str]
+"""STACK/SERVICE for each name of a container."""
+
+
+def name_owner(task: HostContainer) -> str:
+    """Return the STACK/SERVICE of a task."""
+    stack = task.get_label(STACK)
+    return f"{stack}/{task.service_name.removeprefix(f'{stack}_')}"
+
+
+def learn_names(containers: Sequence[HostContainer], volumes: Iterable[EngineVolume]) -> Names:
+    """Return the names under which Compose would run the tasks' services, as far as this host shows them."""
+    labels = {volume.name: volume.labels or {} for volume in volumes}
+    names = {it.name: it.reserved_for for it in containers if it.reserved_for}
+    for container in containers:
+        if container.task_id:
+            names |= dict.fromkeys(_derive_names(container, labels), name_owner(container))
+        elif task := find_original(container, containers, managed=()):
+            names[_TEMPORARY.sub("", container.name)] = name_owner(task)
+    return names
+
+
+def _derive_names(task: HostContainer, labels: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """Return the default names, if the Compose project of the stack's name has created one of the task's volumes."""
+    stack, _, service = name_owner(task).partition("/")
+    for found in (labels[name] for name in task.written.keys() & labels.keys()):
+        if found.get(PROJECT) == stack:
+            separators = "-_" if found.get("com.docker.compose.version", "").startswith("1.") else "-"
+            return [separator.join((stack, service, "1")) for separator in separators]
+    return []
+
+
+async def reserve_names(engine: EngineHttp, wanted: Names, containers: Sequence[HostContainer]) -> None:
+    """Occupy the wanted names that are free. Raises EngineError."""
+    free = sorted(wanted.keys() - {it.name for it in containers})
+    if free:
+        await require_empty_image(engine, IMAGE)
+    for name in free:
+        await engine.ask("POST", "/containers/create", {"name": name}, sleeper(IMAGE, {RESERVED_FOR: wanted[name]}, []))
+        log.info("reserved the container name %s, so that Compose cannot start a second %s", name, wanted[name])
+    stopped = {it.name for it in containers if it.reserved_for and it.state in ("created", "exited")}
+    for name in (*free, *(stopped & wanted.keys())):
+        await engine.ask("POST", f"/containers/{name}/start")
+
+
+async def release_names(engine: EngineHttp, reservations: Sequence[HostContainer]) -> None:
+    """Raises EngineError."""
+    for container in reservations:
+        await remove_container(engine, container.id)
+        log.info("released the container name %s", container.name)
+    with contextlib.suppress(EngineRefusal):  # other reservations use it
+        await engine.ask("DELETE", f"/images/{IMAGE}")

@@ -1,66 +1,88 @@
 ---
-# Copies networks, configs, services and secrets of a running Docker Swarm into this cluster. swarm_adopt_from is one of
-# its managers, reached by SSH. The Swarm is not changed. No API returns the values of secrets, so you must provide
-# them. The contents of volumes are not copied. The first command shows the plan:
+# Copies the networks, configs, secrets, services and node labels of a Docker Swarm into this cluster. swarm_adopt_from
+# is one of its managers, reached by SSH. The Swarm is not changed. The first command shows the plan:
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager -e swarm_adopt_apply=true -e @secrets.yml
-# secrets.yml (in a vault) has swarm_adopt_secrets: {NAME: VALUE}. docs/ansible/variables.md has more variables.
+# secrets.yml (in a vault) has swarm_adopt_secrets: {NAME: "VALUE"}. An export file has the secrets itself:
+#   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager -e swarm_adopt_save=swarm.vault --ask-vault-pass
+#   ansible-playbook playbooks/adopt.yml -e swarm_adopt_file=swarm.vault -e swarm_adopt_apply=true --ask-vault-pass
+# See docs/how-to/from-swarm.md.
+- name: Check the source
+  hosts: localhost
+  connection: local
+  gather_facts: false
+  roles:
+    - role: swarm
+  tasks:
+    - name: Check that there is one source
+      ansible.builtin.assert:
+        that:
+          - (swarm_adopt_from | length > 0) != (swarm_adopt_file | length > 0)
+          - swarm_adopt_from in ['', 'localhost'] + groups['all']
+        fail_msg: >-
+          Set swarm_adopt_from to a manager of the Docker Swarm that is in the inventory, or swarm_adopt_file to an export.
+        quiet: true
+
+    - name: Check that a run either saves or imports
+      ansible.builtin.assert:
+        that: not (swarm_adopt_save and (swarm_adopt_file or swarm_adopt_apply | bool))
+        fail_msg: swarm_adopt_save only saves an export. Import it in a second run, with swarm_adopt_file.
+        quiet: true
+
 - name: Read the Docker Swarm
-  hosts: "{{ swarm_adopt_from | default(adopt_from | default('')) or 'localhost' }}"
+  hosts: "{{ swarm_adopt_from | default(adopt_from | default('')) or 'all:!all' }}"
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
   tasks:
-    - name: Check that a manager is given
-      ansible.builtin.assert:
-        that: swarm_adopt_from | length > 0
-        fail_msg: Set swarm_adopt_from to a manager of the Docker Swarm that is in the inventory.
-        quiet: true
-
     - name: Export its objects
       swarm.cluster.swarm_export_info:
         socket: "{{ swarm_adopt_socket }}"
       register: adopt_old
 
+    - name: Save the export
+      ansible.builtin.include_tasks: tasks/save_export.yml
+      when: swarm_adopt_save | length > 0
+
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
+  when: not swarm_adopt_save | default('')
 
 - name: Import the objects
-  hosts: swarm_answering[0]
+  hosts: "{{ 'swarm_answering[0]' if 'swarm_answering' in groups else 'all:!all' }}"
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   roles:
     - role: swarm
   tasks:
-    - name: Plan the import
+    - name: Import the objects, or plan the import
       swarm.cluster.swarm_import:
-        export: "{{ hostvars[swarm_adopt_from].adopt_old.export }}"
+        export: "{{ hostvars[swarm_adopt_from].adopt_old.export if swarm_adopt_from else omit }}"
+        src: "{{ swarm_adopt_file if swarm_adopt_file else omit }}"
         secrets: "{{ swarm_adopt_secrets }}"
         services: "{{ swarm_adopt_services | default(omit) }}"
+        nodes: "{{ swarm_adopt_nodes }}"
+        allow: "{{ swarm_adopt_allow }}"
         keep_subnets: "{{ swarm_adopt_keep_subnets | bool }}"
         replicas: "{{ swarm_adopt_replicas | default(omit) }}"
         registry_auth: "{{ swarm_registry_auth }}"
         with_registry_auth: "{{ swarm_with_registry_auth | bool }}"
-      check_mode: true
-      changed_when: false
+      check_mode: "{{ ansible_check_mode or not swarm_adopt_apply | bool }}"
+      changed_when: swarm_adopt_apply | bool and adopt_plan.actions | default([]) | length > 0
       register: adopt_plan
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ adopt_plan | swarm.cluster.adoption_text }}"
+        msg: "{{ adopt_plan.actions if swarm_adopt_apply | bool and adopt_plan.actions else adopt_plan | swarm.cluster.adoption_text }}"
 
-    - name: Import the objects
-      swarm.cluster.swarm_import:
-        export: "{{ hostvars[swarm_adopt_from].adopt_old.export }}"
-        secrets: "{{ swarm_adopt_secrets }}"
-        services: "{{ swarm_adopt_services | default(omit) }}"
-        keep_subnets: "{{ swarm_adopt_keep_subnets | bool }}"
-        replicas: "{{ swarm_adopt_replicas | default(omit) }}"
-        registry_auth: "{{ swarm_registry_auth }}"
-        with_registry_auth: "{{ swarm_with_registry_auth | bool }}"
+    - name: Check that everything is imported
+      ansible.builtin.assert:
+        that: adopt_plan.complete
+        fail_msg: "{{ ['The import is incomplete. Correct this, and run it again:'] + adopt_plan.skipped | default([], true) + adopt_plan.conflicts }}"
+        quiet: true
       when: swarm_adopt_apply | bool
 
     - name: Wait until all services run

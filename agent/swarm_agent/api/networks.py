@@ -158,7 +158,8 @@ def _find(
     context: LocalContext, view: View | None, local: list[EngineNetwork], scope: str = ""
 ) -> Network | EngineNetwork:
     """Resolve the search term to a cluster network or one of the engine's networks. Raises NotFound, BadRequest."""
-    term = context.term
+    # The engine's events name an overlay by its bridge.
+    term = next((overlay_of(item) for item in local if item["Id"] == context.term), "") or context.term
     overlays = view.all(Network) if view is not None else _on_this_host(context, local)
     local = [item for item in local if not overlay_of(item)]
     if scope == "swarm":

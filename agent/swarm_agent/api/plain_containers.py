@@ -28,6 +28,7 @@ from .context import LocalContext
 from .engine_queries import overlay_of
 from .filters import parse_filters
 from .message import EMPTY, Response, json_response
+from .network_ids import translate_ids
 
 _MODES = ("", "default", "bridge", "host", "none", "nat", "private")
 MAC_IN_ENDPOINT = (1, 44)  # older engines accept only one MAC for the whole container
@@ -135,7 +136,7 @@ async def connect(context: LocalContext) -> Response:
 async def _change(context: LocalContext, body: dict[str, Any], bridge: str, before: dict[str, Any]) -> Response:
     """Add settings to the attachment of a container that is not running. The engine itself would report success and
     ignore them."""
-    config = {key: value for key, value in (body.get("EndpointConfig") or {}).items() if value}
+    config = {key: value for key, value in (body.get("EndpointConfig") or {}).items() if value and key != "NetworkID"}
     wanted, has = ((one.get("IPAMConfig") or {}).get("IPv4Address") for one in (config, before))
     if wanted and wanted != has:
         raise Conflict(
@@ -244,6 +245,7 @@ def _decode(body: bytes, shape: type[_Connect | _Create]) -> dict[str, Any]:
 def _endpoint(config: Any, attachment: ReservedEndpoint, version: tuple[int, int]) -> dict[str, Any]:
     ipv6 = {"IPv6Address": attachment.ip6} if attachment.ip6 else {}
     changed = {**(config or {}), "IPAMConfig": {"IPv4Address": attachment.ip, **ipv6}}
+    changed.pop("NetworkID", None)  # copied from another container; the engine would look for the overlay's id
     if version >= MAC_IN_ENDPOINT:
         changed["MacAddress"] = attachment.mac
     return changed
@@ -269,7 +271,7 @@ async def list_containers(context: LocalContext) -> Response:
     found: list[dict[str, Any]] = await context.get("/containers/json", query)
     if len(wanted) == 1:
         found = [item for item in found if (TASK_ID_LABEL in (item.get("Labels") or {})) in wanted]
-    return json_response(found[: int(limit)] if limited else found)
+    return await translate_ids(context.engine, json_response(found[: int(limit)] if limited else found))
 
 
 def _is_true(word: str) -> bool:

@@ -34,6 +34,7 @@ from swarm_agent.store.view import Reader
 from .context import LocalContext, LocalHandler
 from .engine_queries import EngineClient, engine_of
 from .message import Response
+from .network_ids import show_local, translate_ids
 from .own_disks import make_room_for_exec
 
 MAX_EXECS = 10_000  # cached exec locations; the oldest are evicted first
@@ -43,6 +44,7 @@ _CONTAINER = re.compile(r"/containers/([^/]+)(/.*)?")
 _VERSION = re.compile(r"^/v\d+\.\d+(?=/)")
 _EXEC = re.compile(r"/exec/([^/]+)/(start|resize|json)")
 OF_AN_AGENT = re.compile(r"/swarm-agent/v1/nodes/([a-z0-9]+)/(archives|builds|copies|execs|folders|ports)/.+")
+_SHOWING = re.compile(r"/containers/([\w.-]+/)?json")
 _NO_TERMS = ("json", "create", "prune")
 _HEX = re.compile(r"[0-9a-f]+")
 
@@ -79,6 +81,11 @@ class RemoteContainers:
 
         Raises BadRequest if the search term matches the containers of several tasks.
         """
+        target = await self._find_target(method, path)
+        is_shown = method == "GET" and _SHOWING.fullmatch(path) and self._node.local_state != "inactive"
+        return show_local if target is None and is_shown else target
+
+    async def _find_target(self, method: str, path: str) -> LocalHandler | RemoteTarget | None:
         if found := OF_AN_AGENT.fullmatch(path):
             return RemoteTarget(found[1], agent=True)
         found = _EXEC.fullmatch(path)
@@ -103,8 +110,8 @@ class RemoteContainers:
             return RemoteTarget(task.node_id, task.name)
         if not task.node_id or not task.container_id:
             raise NotFound(f"task {task.id} has no container (it is {task.status.state})")
-        if (method, found[2]) == ("GET", "/json") and task.id.startswith(term):
-            return partial(_inspect, task)
+        if (method, found[2]) == ("GET", "/json"):
+            return partial(_inspect if task.id.startswith(term) else _show_container, task)
         if (method, found[2]) == ("POST", "/exec"):
             return partial(self._create_exec, task)
         return RemoteTarget(task.node_id, task.container_id)
@@ -144,12 +151,17 @@ class RemoteContainers:
             del self._execs[next(iter(self._execs))]
 
 
+async def _show_container(task: Task, context: LocalContext) -> Response:
+    async with engine_of(context.node, task.node_id) as engine:
+        reply = await engine.call("GET", f"/containers/{task.container_id}/json", context.request.query)
+        return await translate_ids(engine, reply)
+
+
 async def _inspect(task: Task, context: LocalContext) -> Response:
     """Append the task's fields to its container's JSON. Go reads both `Id` and `ID` into one field and keeps the last.
     So `docker inspect --format {{.ID}}` prints the task's id, as in Swarm."""
     try:
-        async with engine_of(context.node, task.node_id) as engine:
-            reply = await engine.call("GET", f"/containers/{task.container_id}/json", context.request.query)
+        reply = await _show_container(task, context)
     except ClusterError as error:  # on 404, `docker inspect` continues and shows only the task
         raise NotFound(f"the container of task {task.id} cannot be inspected: {error}") from error
     if reply.status != 200:

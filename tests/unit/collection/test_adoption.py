@@ -53,7 +53,8 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
 
         plan = await take(check=True)
         assert plan["actions"] == ["created network back", "created config ini", "created service web"]
-        [skipped] = plan["skipped"]
+        unknown, skipped = plan["skipped"]
+        assert "import-secret:key" in unknown and not plan["complete"]
         assert "service db" in skipped and "secret key" in skipped
         assert "  created service web" in adoption_text(plan)
         assert (await new.call("GET", "/services"))[1] == []
@@ -70,6 +71,8 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
         again = await take(secrets={"key": "s3cret"})
         assert again["changed"] is False and again["conflicts"] == [], again
         assert adoption_text(again) == ["Nothing to import: all objects already exist."]
+        [conflict] = (await take(secrets={"key": "other"}))["conflicts"]
+        assert "secret key" in conflict
         export["services"][1]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
         [conflict] = (await take())["conflicts"]
         assert "service web" in conflict

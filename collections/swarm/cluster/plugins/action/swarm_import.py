@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Adds the controller's Docker logins for the exported services' images."""
+"""Reads the export file, encodes the secrets, and adds the controller's Docker logins."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
+from ansible_collections.swarm.cluster.plugins.plugin_utils.export_files import encode_given, read_export
 
 
 class ActionModule(Declaring):
@@ -16,7 +17,15 @@ class ActionModule(Declaring):
 
     def options(self, task_vars: dict[str, Any]) -> dict[str, Any]:
         """Return the task's options."""
-        return dict(self._task.args)
+        options = dict(self._task.args)
+        secrets = options.get("secrets_base64") or {}
+        if options.get("src") and not options.get("export"):  # the module refuses both together
+            content = read_export(self._loader, options.pop("src"))
+            options["export"] = content["export"]
+            secrets = {**content["secrets"], **secrets}
+        if isinstance(options.get("secrets"), dict):
+            secrets = {**secrets, **encode_given(options.pop("secrets"))}
+        return {**options, "secrets_base64": secrets}
 
     def images(self, options: dict[str, Any]) -> list[str]:
         """Return the images of the exported services."""

@@ -5,22 +5,29 @@
 
 An export holds networks, configs with content, secrets without content (the API never returns it), and services that
 refer to them by name. `resolve_ids` inserts the target cluster's ids. Both clusters use the same API, so each spec is
-copied whole, without a table of fields.
+copied whole, without a table of fields. It also has the nodes, and the last task that ran in each slot.
 """
 
 from __future__ import annotations
 
 import copy
 
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import former_nodes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import LOGIN_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_values import (
     deep_canonical,
     image_name,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding
 
 HIDDEN_LABEL = "com.docker.swarm.predefined"
 REFERENCES = (("Secrets", "Secret"), ("Configs", "Config"))
+PREDEFINED = ("bridge", "host", "none")
+PIN = "node.hostname=="
+SECRET_HOLDER = "swarm-export-secrets"
+"""The name of a service that only mounts secrets so that they can be saved. It is not exported."""
 
 
 def export(client):
@@ -33,20 +40,76 @@ def export(client):
         and HIDDEN_LABEL not in (network.get("Labels") or {})
     ]
     names = {network["Id"]: network["Name"] for network in networks}
+    # Swarm has ids of its own for these networks, and does not list them.
+    names.update(
+        {found["Id"]: name for name in PREDEFINED if (found := client.find(f"/networks/{name}", scope="swarm"))}
+    )
+    services = [item for item in client.get("/services") if item["Spec"]["Name"] != SECRET_HOLDER]
+    listed = client.get("/nodes")
+    former = {it["ID"] for node in listed for it in former_nodes(listed, node)}
+    nodes = [_describe_node(node) for node in listed]
     return {
+        "nodes": sorted((node for node in nodes if node["ID"] not in former), key=lambda item: item["Hostname"]),
+        "tasks": select_last_tasks(client.get("/tasks"), services, nodes),
         "networks": sorted((_network(network) for network in networks), key=lambda item: item["Name"]),
-        "secrets": sorted(
-            (
-                {"Name": item["Spec"]["Name"], "Labels": item["Spec"].get("Labels") or {}}
-                for item in client.get("/secrets")
-            ),
-            key=lambda item: item["Name"],
-        ),
+        "secrets": sorted(map(_describe_secret, client.get("/secrets")), key=lambda item: item["Name"]),
         "configs": sorted((_config(item["Spec"]) for item in client.get("/configs")), key=lambda item: item["Name"]),
-        "services": sorted(
-            (portable(item["Spec"], names) for item in client.get("/services")), key=lambda item: item["Name"]
-        ),
+        "services": sorted((portable(item["Spec"], names) for item in services), key=lambda item: item["Name"]),
     }
+
+
+def _describe_node(node: Json) -> Json:
+    """Return a node's entry. `Traits` has the other fields that constraints can test, in the API's form."""
+    hostname = read(node, "Description.Hostname") or node["ID"]
+    engine = {"Labels": read(node, "Description.Engine.Labels")}
+    return {
+        "ID": node["ID"],
+        "Hostname": hostname,
+        "Labels": read(node, "Spec.Labels") or {},
+        "Availability": read(node, "Spec.Availability"),
+        "Traits": {
+            "Spec": {"Role": read(node, "Spec.Role")},
+            "Status": {"Addr": read(node, "Status.Addr")},
+            "Description": {"Hostname": hostname, "Platform": read(node, "Description.Platform"), "Engine": engine},
+        },
+    }
+
+
+def _describe_secret(secret: Json) -> Json:
+    spec = secret["Spec"]
+    kept = {"ID": secret["ID"], "Name": spec["Name"], "Labels": spec.get("Labels") or {}}
+    return {**kept, "Templating": spec["Templating"]} if spec.get("Templating") else kept
+
+
+def select_last_tasks(tasks: list[Json], services: list[Json], nodes: list[Json]) -> list[Json]:
+    """Return the task of each slot that runs, or else the last one that had a container."""
+    names = {service["ID"]: service["Spec"]["Name"] for service in services}
+    hostnames = {node["ID"]: node["Hostname"] for node in nodes}
+    last = {}
+    for task in sorted(
+        tasks, key=lambda it: (it["DesiredState"] == it["Status"]["State"] == "running", it["CreatedAt"])
+    ):
+        name = names.get(task.get("ServiceID"))
+        if name and task["DesiredState"] != "remove" and read(task, "Status.ContainerStatus.ContainerID"):
+            slot, hostname = task.get("Slot", 0), hostnames.get(task["NodeID"], task["NodeID"])
+            about = {"ID": task["ID"], "Service": name, "Slot": slot, "Hostname": hostname}
+            last[name, slot, "" if slot else hostname] = {**about, "State": task["Status"]["State"]}
+    return [last[key] for key in sorted(last)]
+
+
+def list_tasks(exported: Json, spec: Json) -> list[Json]:
+    """Return the exported tasks of a service."""
+    return [task for task in exported.get("tasks") or [] if task["Service"] == spec["Name"]]
+
+
+def list_constraints(spec: Json) -> list[str]:
+    """Return the spec's own list of placement constraints, or an empty one."""
+    return read(spec, "TaskTemplate.Placement.Constraints") or []
+
+
+def describe_finding(finding: Finding) -> str:
+    """Return a finding that needs consent, with the words that allow it."""
+    return f"{finding} (to accept this, add {finding.words} to swarm_adopt_allow)"
 
 
 def _network(network):
@@ -97,7 +160,7 @@ def resolve_ids(spec, ids):
     task["Networks"] = [*(task.get("Networks") or []), *(spec.pop("Networks", None) or [])]
     for entry in task["Networks"]:
         name = entry.get("Target")
-        if name not in ids["network"]:
+        if name not in ids["network"] and name not in PREDEFINED:
             missing.append(f"network {name}")
         entry["Target"] = ids["network"].get(name, name)
     for key, kind in REFERENCES:
@@ -110,7 +173,11 @@ def resolve_ids(spec, ids):
 
 
 def same_service(found, wanted):
-    """Whether two specs describe the same service. Ignores empty values, the replica count and ForceUpdate."""
+    """Whether two specs describe the same service. Ignores empty values, the replica count, ForceUpdate, and
+    the constraints that an import adds."""
+    found = copy.deepcopy(found)
+    constraints = list_constraints(found)
+    constraints[:] = [it for it in constraints if it in list_constraints(wanted) or not it.startswith(PIN)]
     return _normalize(found) == _normalize(wanted)
 
 
@@ -129,6 +196,7 @@ def _normalize(spec):
     if endpoint.get("Mode") == "vip":
         endpoint.pop("Mode")
     (spec.get("Mode") or {}).get("Replicated", {}).pop("Replicas", None)
+    (spec.get("Mode") or {}).get("ReplicatedJob", {}).pop("TotalCompletions", None)
     return deep_canonical(spec)
 
 

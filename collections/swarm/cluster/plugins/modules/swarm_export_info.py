@@ -11,7 +11,8 @@ DOCUMENTATION = r"""
 module: swarm_export_info
 short_description: Export the objects of a Docker Swarm for another cluster
 description:
-  - Reads networks, configs, secret names and services from a manager. Pass the result to M(swarm.cluster.swarm_import)
+  - Reads networks, configs, secret names, services, nodes and the host of each task from a manager.
+    Pass the result to M(swarm.cluster.swarm_import)
     on a manager of another cluster. The module changes nothing.
   - By default, the module reads a Docker Swarm through the engine's socket. Use the agent's socket to read a cluster of
     this project.
@@ -52,6 +53,8 @@ export:
     secrets: [{Name: db_password, Labels: {}}]
     configs: []
     services: [{Name: web}]
+    nodes: [{Hostname: host1, Labels: {disk: ssd}, Availability: active}]
+    tasks: [{Service: web, Slot: 1, Hostname: host1, State: running}]
 """
 
 from ansible.module_utils.basic import AnsibleModule

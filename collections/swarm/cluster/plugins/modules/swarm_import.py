@@ -14,7 +14,10 @@ description:
   - Creates the networks, configs and services that M(swarm.cluster.swarm_export_info) exported, and the secrets whose
     values you provide. Run it in check mode first to see the plan.
   - Existing objects are not changed. Those that differ from the export are listed in RV(conflicts).
-  - A service is skipped if it needs a secret whose value is missing. RV(skipped) gives the reason.
+  - Nodes get the labels of their predecessors. A volume becomes a managed volume on the host where its task last ran.
+    Jobs, and services whose tasks have ended, are created without tasks.
+  - A service is skipped if it needs a secret whose value is missing, or a consent that O(allow) lacks. RV(skipped) gives
+    the reason. The module imports the rest and does not fail, so test RV(complete).
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -27,12 +30,35 @@ options:
     description:
       - Objects to import, as returned in C(export) by M(swarm.cluster.swarm_export_info).
     type: dict
-    required: true
+  src:
+    description:
+      - A file of M(swarm.cluster.swarm_export_file) on the controller, in place of O(export). It also has secrets.
+    type: path
+    version_added: 0.9.0
   secrets:
     description:
-      - Values of the secrets to create, by name.
+      - Values of the secrets to create, by name. Each is a string or C(!!binary).
     type: dict
     default: {}
+  secrets_base64:
+    description:
+      - Like O(secrets), with values in Base64.
+    type: dict
+    default: {}
+    version_added: 0.9.0
+  nodes:
+    description:
+      - The hostname of each node's successor, by its former hostname. The default is the node with the same hostname.
+    type: dict
+    default: {}
+    version_added: 0.9.0
+  allow:
+    description:
+      - Findings to accept, each as C(KIND:SUBJECT).
+    type: list
+    elements: str
+    default: []
+    version_added: 0.9.0
   services:
     description:
       - Names of the services to import. If omitted, all services are imported. An empty list imports none.
@@ -47,7 +73,7 @@ options:
   replicas:
     description:
       - Initial number of tasks for replicated services. If omitted, services keep their exported number. V(0) imports
-        them without starting them.
+        services of all modes without starting them.
     type: int
 seealso:
   - module: swarm.cluster.swarm_export_info
@@ -75,7 +101,7 @@ actions:
   returned: always
   sample: [created network back, created service web]
 skipped:
-  description: Services that were not created and what they are missing, and given names that the export lacks.
+  description: Objects that were not imported and what they are missing, and given names that the export lacks.
   type: list
   elements: str
   returned: always
@@ -86,17 +112,53 @@ conflicts:
   elements: str
   returned: always
   sample: ["service web already exists and differs"]
+complete:
+  description: Whether RV(skipped) and RV(conflicts) are both empty.
+  type: bool
+  returned: success
+  version_added: 0.9.0
+findings:
+  description: What needs consent or attention, each with C(kind), C(subject), C(severity), C(fact), C(remedy) and C(allowed).
+  type: list
+  elements: dict
+  returned: success
+  version_added: 0.9.0
 """
 
+import base64
 import difflib
+from functools import partial
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import resolve_ids, same_service, select_services
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption import (
+    describe_finding,
+    resolve_ids,
+    same_service,
+    select_services,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import Target, list_uses
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import encode_secrets, is_external
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption_plan import check_secrets, plan_import
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.volume_changes import (
+    adopt_volume,
+    await_arrival,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
+    DIFFERENT,
+    Blobs,
+    Wanted,
+    compare,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import Services
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import list_managed_volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent, Finding
 
 
 class Import(Declaration):
@@ -108,26 +170,118 @@ class Import(Declaration):
         self.services = Services(self.client, self.check, self.params, self.warnings)
         self.skipped = []
         self.conflicts = []
+        self.findings = []
+        self.refused = []
+        self.consent = Consent()
 
     def work(self):
         """Networks, configs and secrets first, then the services that refer to them."""
+        self.consent = Consent.from_options(self.params)
+        values = self._decode_secrets()
+        target = self._read_target()
+        plan = plan_import(self.export, target, self.params["nodes"], self.params["replicas"])
         services, unknown = select_services(self.export.get("services") or [], self.params["services"])
         self.skipped += [self._unknown("service", name) for name in unknown]
         exported = {secret["Name"] for secret in self.export.get("secrets") or []}
-        self.skipped += [self._unknown("secret", name) for name in self.params["secrets"] if name not in exported]
+        self.skipped += [self._unknown("secret", name) for name in values if name not in exported]
         for network in self.export.get("networks") or []:
             self._network(network)
         for config in self.export.get("configs") or []:
             self._config(config)
         for secret in self.export.get("secrets") or []:
-            self._secret(secret)
+            self._secret(secret, values.get(secret["Name"]))
         ids = self._ids()
-        for spec in services:
-            self._service(spec, ids)
+        if self.params["services"] is None:
+            self._accept(list(check_secrets(self.export, ids["secret"])))
+        self._accept(plan.findings)
+        for hostname, labels in plan.labels.items():
+            self.retry(partial(self._label_node, target.nodes[hostname]["ID"], labels))
+        wanted = [plan.services[spec["Name"]] for spec in services]
+        new = [service for service in wanted if self._should_create(service, ids)]
+        # All volumes come first, because one service may adopt the volume of another.
+        adoptions = {name: hostname for service in new for name, hostname in service.adoptions.items()}
+        for name, hostname in adoptions.items():
+            self._adopt(name, hostname, target.nodes[hostname]["ID"])
+        for service in new:
+            self._service(resolve_ids(service.spec, ids)[0])
+        self.warnings += self.skipped + self.conflicts
+        if self.refused:
+            raise ClientError("; ".join(self.refused))
 
     def result(self):
-        """Return the skipped objects and the conflicts."""
-        return {"skipped": self.skipped, "conflicts": self.conflicts}
+        """Return the skipped objects, the conflicts and the findings."""
+        return {
+            "skipped": self.skipped,
+            "conflicts": self.conflicts,
+            "complete": not (self.skipped or self.conflicts),
+            "findings": [finding.to_dict() for finding in self.findings],
+        }
+
+    def _decode_secrets(self) -> dict[str, bytes]:
+        values = {}
+        for name, text in {**self.params["secrets_base64"], **encode_secrets(self.params["secrets"])}.items():
+            try:
+                values[name] = base64.b64decode("".join(text.split()), validate=True)
+            except (AttributeError, ValueError):
+                raise ClientError(f"the value of secret {name} in secrets_base64 is not a string of Base64") from None
+        return values
+
+    def _read_target(self) -> Target:
+        listed = self.ask("/nodes", [])
+        if not listed:
+            return Target({})
+        hostnames = {read(node, "Description.Hostname") or node["ID"] for node in listed}
+        exported = {node["Hostname"] for node in self.export.get("nodes") or []}
+        for old, new in self.params["nodes"].items():
+            if old not in exported or new not in hostnames:
+                raise ClientError(
+                    f"cannot map node {old} to {new}: give a hostname of the export, and one of this cluster"
+                )
+        uses = [use for spec in self.export.get("services") or [] for use in list_uses(self.export, spec)]
+        copies, external = {}, set()
+        for name in {use.source for use in uses if use.is_volume and "{{" not in use.source}:
+            found = [it for it in self.client.optional(f"/swarm-agent/v1/volume-hosts/{name}") or [] if "Volume" in it]
+            copies[name] = {it["Hostname"] for it in found if not is_external(it["Volume"])}
+            if found and not copies[name]:
+                external.add(name)
+        return Target(
+            nodes={name: find_node(listed, name) for name in hostnames},
+            copies=copies,
+            external=frozenset(external),
+            owners={it["Name"]: it["Hostname"] for it in list_managed_volumes(self.client) if it.get("NodeID")},
+            services={it["Spec"]["Name"]: it["Spec"] for it in self.client.get("/services")},
+        )
+
+    def _accept(self, findings: list[Finding]) -> bool:
+        """Record the findings, and return whether none of them lacks consent."""
+        findings = self.consent.apply(findings)
+        self.findings += findings
+        self.skipped += [describe_finding(finding) for finding in findings if finding.stops]
+        self.warnings += [str(finding) for finding in findings if not finding.stops]
+        return not any(finding.stops for finding in findings)
+
+    def _label_node(self, node_id: str, labels: dict[str, str]) -> None:
+        node = self.client.get(f"/nodes/{node_id}")
+        name, before = f"node {read(node, 'Description.Hostname')}", node["Spec"].get("Labels") or {}
+        after = {**before, **labels}
+        self.note(f"added labels to {name}: {', '.join(labels)}", {name: before}, {name: after})
+        if not self.check:
+            self.client.post(
+                f"/nodes/{node_id}/update", {**node["Spec"], "Labels": after}, version=node["Version"]["Index"]
+            )
+
+    def _adopt(self, name: str, hostname: str, node_id: str) -> None:
+        self.note(f"adopted volume {name} on {hostname}", {}, {f"volume {name}": hostname})
+        if self.check:
+            return
+        for _waited in poll(self.params["timeout"]):
+            try:
+                await_arrival(self.client, adopt_volume(self.client, name, node_id), self.params["timeout"])
+                return
+            except ApiError as error:
+                if error.status != 404:  # a node that has just joined has not reported its volumes yet
+                    raise
+        raise ClientError(f"{hostname} does not report its volume {name}", remedy="see: swarm status")
 
     def _unknown(self, kind, name):
         near = difflib.get_close_matches(str(name), [item["Name"] for item in self.export.get(f"{kind}s") or []], 1)
@@ -160,11 +314,15 @@ class Import(Declaration):
         if not self.check:
             self.client.post("/configs/create", wanted)
 
-    def _secret(self, wanted):
-        value = self.params["secrets"].get(wanted["Name"])
-        if value is None or self.named("/secrets", wanted["Name"]):
+    def _secret(self, wanted, value):
+        if value is None:
             return
-        Blobs(self, "secret").present(Wanted(wanted["Name"], str(value).encode(), wanted["Labels"]))
+        found = self.named("/secrets", wanted["Name"])
+        if not found:
+            templating = read(wanted, "Templating.Name") or ""
+            Blobs(self, "secret").present(Wanted(wanted["Name"], value, wanted["Labels"], templating=templating))
+        elif compare("secret", found, value) == DIFFERENT:
+            self.conflicts.append(f"secret {wanted['Name']} already exists with different content")
 
     def _ids(self):
         """Map names to ids for each kind of object. Check mode includes the objects that would be created."""
@@ -179,26 +337,31 @@ class Import(Declaration):
                 found[kind].setdefault(name, name)
         return found
 
-    def _service(self, wanted, ids):
-        name = wanted["Name"]
-        spec, missing = resolve_ids(wanted, ids)
+    def _should_create(self, service, ids):
+        name = service.spec["Name"]
+        spec, missing = resolve_ids(service.declared, ids)
         if missing:
             hint = ": set its value in secrets" if any(item.startswith("secret") for item in missing) else ""
             self.skipped.append(f"service {name} lacks {', '.join(missing)}{hint}")
-            return
+            return False
         found = self.named("/services", name)
         if found:
             if not same_service(found["Spec"], spec):
                 self.conflicts.append(f"service {name} already exists and differs")
-            return
-        replicated = (spec.get("Mode") or {}).get("Replicated")
-        if replicated is not None and self.params["replicas"] is not None:
-            replicated["Replicas"] = self.params["replicas"]
+            return False
+        return self._accept(service.findings)
+
+    def _service(self, spec):
+        name = spec["Name"]
         image = spec["TaskTemplate"]["ContainerSpec"].get("Image", "")
         self.services.look_up(image, f"Hosts that lack it cannot run service {name}.")
-        self.note(f"created service {name}", {}, {f"service {name}": image})
-        if not self.check:
-            self.services.send(None, spec)
+        try:
+            if not self.check:
+                self.services.send(None, spec)
+        except ApiError as error:  # the other services must not stay down for this one
+            self.refused.append(f"service {name} was refused: {error.reason}")
+        else:
+            self.note(f"created service {name}", {}, {f"service {name}": image})
 
 
 def main():
@@ -206,12 +369,18 @@ def main():
         argument_spec={
             **CONNECTION_SPEC,
             **REGISTRY_SPEC,
-            "export": {"type": "dict", "required": True},
+            "export": {"type": "dict"},
+            "src": {"type": "path"},
+            "secrets_base64": {"type": "dict", "default": {}, "no_log": True},
+            "nodes": {"type": "dict", "default": {}},
+            "allow": {"type": "list", "elements": "str", "default": []},
             "secrets": {"type": "dict", "default": {}, "no_log": True},
             "services": {"type": "list", "elements": "str"},
             "keep_subnets": {"type": "bool", "default": False},
             "replicas": {"type": "int"},
         },
+        required_one_of=[("export", "src")],
+        mutually_exclusive=[("export", "src")],
         supports_check_mode=True,
     )
     declaration = Import(module)

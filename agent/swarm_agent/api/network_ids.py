@@ -1,0 +1,36 @@
+"""Gives the engine's answers about containers the cluster's network ids.
+
+The engine knows an overlay only as a bridge, which has another id on each host. Proxies and monitoring tools look up a
+container's `NetworkID`, or compare it with the networks of services.
+"""
+
+from __future__ import annotations
+
+import re
+
+from msgspec.structs import replace
+
+from .context import LocalContext
+from .engine_queries import EngineClient, EngineNetwork, overlay_of
+from .message import Response
+
+# The key EndpointID tells an endpoint from a user's label: labels are sorted, so that key cannot follow there.
+_NETWORK_ID = re.compile(rb'("NetworkID": ?")([0-9a-f]{64})(?=", ?"EndpointID")')
+
+
+async def translate_ids(engine: EngineClient, reply: Response) -> Response:
+    """Replace the ids of this engine's bridges with those of their overlays. All other bytes stay as they are."""
+    if not _NETWORK_ID.search(reply.body):
+        return reply
+    networks = await engine.get(list[EngineNetwork], "/networks")
+    overlays = {network["Id"].encode(): overlay_of(network).encode() for network in networks}
+    return replace(
+        reply, body=_NETWORK_ID.sub(lambda found: found[1] + (overlays.get(found[2]) or found[2]), reply.body)
+    )
+
+
+async def show_local(context: LocalContext) -> Response:
+    """List or inspect this host's containers. With `size`, the engine may take long."""
+    request = context.request
+    reply = await context.engine.call("GET", request.versioned(request.path), request.query, timeout=None)
+    return await translate_ids(context.engine, reply)

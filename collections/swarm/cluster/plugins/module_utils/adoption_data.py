@@ -1,0 +1,168 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Keeps imported services with their data. No I/O.
+
+Swarm leaves a copy of a volume on each host where its task has ever run, and only the last one is current. So a volume
+with one writer becomes a managed volume on that host. What cannot be managed (a bind mount, a volume with several
+writers) pins its service to the host. If neither is possible, the user must consent.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption import list_constraints, list_tasks
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.constraints import meets_constraints
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
+
+DATA = Kind("import-data", Severity.CONSENT, "a volume or a folder", "A task could start on empty or older data.")
+ANONYMOUS = Kind("import-anonymous", Severity.CONSENT, "SERVICE:FOLDER", "An anonymous volume's files stay behind.")
+
+_SYSTEM_PATH = re.compile(r"/(run|var/run|dev|proc|sys)(/|$)")
+_COPY = "Import the service with swarm_adopt_replicas=0, and start it after you have copied its data."
+
+
+@dataclass(frozen=True)
+class Target:
+    """The cluster that imports."""
+
+    nodes: dict[str, Json]  # by hostname
+    copies: dict[str, set[str]] = field(default_factory=dict)  # by volume: the hosts that have one of this name
+    external: frozenset[str] = frozenset()  # volumes that the hosts define with a driver or options
+    owners: dict[str, str] = field(default_factory=dict)  # by managed volume: its host
+    services: dict[str, Json] = field(default_factory=dict)  # specs by name
+
+    def find_hosts(self, spec: Json) -> set[str]:
+        """Return the hosts that meet a service's constraints."""
+        return {name for name, node in self.nodes.items() if meets_constraints(node, list_constraints(spec))}
+
+
+@dataclass(frozen=True)
+class Use:
+    """A slot's mount of data on a host's disk. `host` is empty if the slot has never run."""
+
+    service: str
+    source: str  # a volume's name, or a path
+    host: str
+    can_be_managed: bool
+
+    @property
+    def is_volume(self) -> bool:
+        return not self.source.startswith("/")
+
+
+@dataclass
+class DataPlan:
+    """How one service stays with its data."""
+
+    adoptions: dict[str, str] = field(default_factory=dict)  # the host of each volume
+    pin: str = ""  # a hostname
+    findings: list[Finding] = field(default_factory=list)
+
+
+def list_uses(export: Json, spec: Json) -> Iterator[Use]:
+    """Yield the data that each slot of a service has on its host."""
+    if (spec.get("Labels") or {}).get("swarm.volumes") == "local":
+        return
+    mode = spec.get("Mode") or {}
+    at_once = read(mode, "Replicated.Replicas") or read(mode, "ReplicatedJob.MaxConcurrent") or 1
+    for mount in filter(_holds_data, read(spec, "TaskTemplate.ContainerSpec.Mounts") or []):
+        source = mount["Source"]
+        has_one_writer = at_once == 1 or ".Task.Slot" in source or bool(mount.get("ReadOnly"))
+        is_per_node = _is_global(spec) or ".Node." in source
+        can_be_managed = mount.get("Type") == "volume" and has_one_writer and not is_per_node
+        for task in list_tasks(export, spec) or [{"Slot": 1, "Hostname": ""}]:
+            yield Use(spec["Name"], _expand(source, spec, task), task["Hostname"], can_be_managed)
+
+
+def _is_global(spec: Json) -> bool:
+    return any(mode.startswith("Global") for mode in spec.get("Mode") or ())
+
+
+def _holds_data(mount: Json) -> bool:
+    if not mount.get("Source"):
+        return False
+    if mount.get("Type") == "volume":
+        driver = read(mount, "VolumeOptions.DriverConfig") or {}
+        return driver.get("Name") in (None, "", "local") and not driver.get("Options")
+    return mount.get("Type", "bind") == "bind" and not mount.get("ReadOnly") and not _SYSTEM_PATH.match(mount["Source"])
+
+
+def _expand(source: str, spec: Json, task: Json) -> str:
+    """Fill in the templates whose values are the same in both clusters."""
+    values = {".Service.Name": spec["Name"], ".Task.Slot": task["Slot"], ".Node.Hostname": task["Hostname"]}
+    return re.sub(r"\{\{\s*(\S+?)\s*\}\}", lambda found: str(values.get(found[1]) or found[0]), source)
+
+
+def plan_data(export: Json, spec: Json, all_uses: list[Use], target: Target) -> DataPlan:
+    """Plan for the data of one service. `all_uses` also has those of the other services."""
+    plan = DataPlan(findings=list(_check_anonymous(export, spec)))
+    own = [use for use in all_uses if use.service == spec["Name"] and use.source not in target.external]
+    hosts = {use.host for use in own}
+    for use in own:
+        if finding := _check_copy(export, use, all_uses, target):
+            plan.findings.append(finding)
+        if use.source in target.owners or not _is_present(use, target) or _is_global(spec):
+            continue
+        sharing = [other for other in all_uses if other.source == use.source]
+        homes = {other.host for other in sharing if other in own}
+        if all(other.can_be_managed and other.host in (use.host, "") for other in sharing):
+            plan.adoptions[use.source] = use.host
+        elif target.find_hosts(spec) <= homes:
+            continue
+        elif len(hosts) == 1:
+            plan.pin = use.host
+        else:
+            fact = f"service {use.service} has {use.source} on {_join(homes)}, but its tasks can start on other hosts"
+            plan.findings.append(Finding(DATA, use.source, fact, "Constrain the service, and export again."))
+    return plan
+
+
+def _is_present(use: Use, target: Target) -> bool:
+    if use.is_volume:
+        return use.host in target.copies.get(use.source, ())
+    return use.host in target.nodes and "{{" not in use.source
+
+
+def _check_copy(export: Json, use: Use, all_uses: list[Use], target: Target) -> Finding | None:
+    """Return why the cluster's copy may not be the slot's current data."""
+    name, copies = use.source, target.copies.get(use.source, set())
+    homes = {other.host for other in all_uses if other.source == name and other.host}
+    choose = f"Choose the current copy with: swarm volume adopt {name} HOST"
+    last_used = f"service {use.service} last used {name} on {use.host}"
+    if owner := target.owners.get(name):
+        is_contested = use.host != owner and use.host in copies
+        return (
+            Finding(DATA, name, f"{last_used}, but the managed volume is on {owner}", choose) if is_contested else None
+        )
+    if not use.host:
+        fact = f"the export does not say where service {use.service} used volume {name}, which is on {_join(copies)}"
+        return Finding(DATA, name, fact, choose) if copies - homes else None
+    if not _is_present(use, target):
+        instead = f"has only another copy, on {_join(copies)}" if copies else "does not have that data"
+        return Finding(DATA, name, f"{last_used}, and this cluster {instead}", _COPY)
+    active = {node["Hostname"] for node in export.get("nodes") or [] if node["Availability"] == "active"}
+    if rivals := (copies - homes) & active:
+        fact = f"{last_used}, but Swarm was free to move it to the copy on {_join(rivals)} after the export"
+        return Finding(DATA, name, fact, f"Pause Swarm's nodes before the export. {choose}")
+    return None
+
+
+def _check_anonymous(export: Json, spec: Json) -> Iterator[Finding]:
+    for task in list_tasks(export, spec):
+        for folder, volume in task.get("Anonymous", {}).items():
+            fact = (
+                f"service {spec['Name']} gets an empty {folder}: its files are in the anonymous volume {volume} "
+                f"on {task['Hostname']}"
+            )
+            remedy = "Copy them into a named volume, mount it there, and export again."
+            yield Finding(ANONYMOUS, f"{spec['Name']}:{folder}", fact, remedy)
+
+
+def _join(hosts: set[str]) -> str:
+    return ", ".join(sorted(hosts))

@@ -1,0 +1,166 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the nodes' labels and the services of an import. No I/O.
+
+An import must not repeat work that is done, such as a migration. So it creates jobs and ended services without tasks.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption import PIN, list_constraints, list_tasks
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import Target, Use, list_uses, plan_data
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.constraints import parse_constraints
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
+
+LABELS = Kind("import-labels", Severity.CONSENT, "a former hostname", "A node's labels are not imported.")
+PLACEMENT = Kind("import-placement", Severity.CONSENT, "a service", "No node meets a service's constraints.")
+RERUN = Kind("import-rerun", Severity.CONSENT, "a service", "Tasks that have ended would run again.")
+SECRET = Kind("import-secret", Severity.CONSENT, "a secret", "A secret without a value is not imported.")
+ADAPTED = Kind("import-adapted", Severity.WARNING, "a service or a node", "It differs from its original.")
+
+HOLD = f"{PIN}held-by-import"
+"""A global service has no replica count, so a constraint that no node meets keeps it from starting."""
+_MAP = "Name the node's successor in swarm_adopt_nodes."
+
+
+@dataclass(frozen=True)
+class ServicePlan:
+    declared: Json  # the exported spec, with the names and ids of this cluster's nodes
+    spec: Json  # the spec to create
+    adoptions: dict[str, str]
+    findings: list[Finding]
+
+
+@dataclass(frozen=True)
+class Plan:
+    labels: dict[str, dict[str, str]]  # to add, by hostname
+    findings: list[Finding]  # about nodes
+    services: dict[str, ServicePlan]
+
+
+def plan_import(export: Json, target: Target, successors: Mapping[str, str], replicas: int | None) -> Plan:
+    """Plan an import. `successors` maps former hostnames to new ones, where they differ."""
+    target = copy.deepcopy(target)
+    labels: dict[str, dict[str, str]] = {}
+    findings: list[Finding] = []
+    renamed = {}
+    for old in export.get("nodes") or []:
+        hostname = successors.get(old["Hostname"], old["Hostname"])
+        node = target.nodes.get(hostname)
+        if node is not None:
+            present = node["Spec"].get("Labels") or {}
+            if added := {key: value for key, value in old["Labels"].items() if key not in present}:
+                labels.setdefault(hostname, {}).update(added)
+            node["Spec"]["Labels"] = {**present, **added}
+            renamed["node.id", old["ID"]] = node["ID"]
+            renamed["node.hostname", old["Hostname"].lower()] = hostname
+        findings += _check_node(old, node, target)
+
+    declared = {spec["Name"]: _rename_nodes(spec, renamed) for spec in export.get("services") or []}
+    uses = [use for spec in declared.values() for use in list_uses(export, spec)]
+    for name in target.services.keys() - declared.keys():  # an adoption would take these to other data
+        uses += [replace(use, can_be_managed=False) for use in list_uses({}, target.services[name])]
+    services = {name: _plan_service(export, spec, uses, target, replicas) for name, spec in declared.items()}
+    return Plan(labels, findings, services)
+
+
+def _check_node(old: Json, node: Json | None, target: Target) -> Iterator[Finding]:
+    name, wanted = old["Hostname"], old["Labels"]
+    candidates = [node] if node else target.nodes.values()
+    if wanted and not any(wanted.items() <= (it["Spec"].get("Labels") or {}).items() for it in candidates):
+        shown = ", ".join(f"{key}={value}" for key, value in wanted.items())
+        problem = "its successor has other values" if node else "no node of this cluster has its name or these labels"
+        yield Finding(LABELS, name, f"node {name} had the labels {shown}, but {problem}", _MAP)
+    if node and old["Availability"] == "drain" and read(node, "Spec.Availability") != "drain":
+        remedy = "To keep it drained, set swarm_cluster_node_availability for the host."
+        yield Finding(ADAPTED, name, f"node {name} was drained, but its successor accepts tasks", remedy)
+
+
+def _rename_nodes(spec: Json, renamed: Mapping[tuple[str, str], str]) -> Json:
+    spec = copy.deepcopy(spec)
+    constraints = list_constraints(spec)
+    for index, rule in enumerate(parse_constraints(constraints)):
+        value = renamed.get((rule.key.lower(), rule.value.lower()), rule.value)
+        if value != rule.value:
+            constraints[index] = f"{rule.key}{'==' if rule.equal else '!='}{value}"
+    return spec
+
+
+def _plan_service(export: Json, declared: Json, uses: list[Use], target: Target, replicas: int | None) -> ServicePlan:
+    name, spec = declared["Name"], copy.deepcopy(declared)
+    data = plan_data(export, spec, uses, target)
+    findings = list(data.findings)
+    if data.pin:
+        _constrain(spec, PIN + data.pin)
+        fact = f"service {name} gets the constraint {PIN}{data.pin}, because its data is there"
+        findings.append(Finding(ADAPTED, name, fact, "Add the constraint to its stack file."))
+    ended = _list_endings(export, spec)
+    if any(ended) and not all(ended):
+        fact = f"{sum(ended)} of the {len(ended)} tasks of service {name} have ended, and would run again"
+        findings.append(Finding(RERUN, name, fact, "Wait for the other tasks, and export again."))
+    is_placeable = bool(target.find_hosts(spec)) or not target.nodes
+
+    if reason := _explain_hold(spec, ended, replicas):
+        command = _hold(spec)
+        fact = f"service {name} is created without tasks, because {reason}"
+        findings.append(Finding(ADAPTED, name, fact, f"To start it, run: swarm docker service {command}"))
+    elif replicas is not None and read(spec, "Mode.Replicated") is not None:
+        spec["Mode"]["Replicated"]["Replicas"] = replicas
+    if reason or read(spec, "Mode.Replicated.Replicas") == 0:
+        findings = [finding.to_warning() for finding in findings]
+    if not is_placeable:
+        fact = f"no node meets the constraints of service {name}: {', '.join(list_constraints(declared))}"
+        findings.append(Finding(PLACEMENT, name, fact, _MAP))
+    return ServicePlan(declared, spec, data.adoptions, findings)
+
+
+def _is_job(spec: Json) -> bool:
+    return any(mode.endswith("Job") for mode in spec.get("Mode") or ())
+
+
+def _list_endings(export: Json, spec: Json) -> list[bool]:
+    """Return for each slot whether its task has ended for good."""
+    condition = read(spec, "TaskTemplate.RestartPolicy.Condition")
+    final = {"none": ("complete", "failed"), "on-failure": ("complete",)}.get(condition, ())
+    return [task["State"] in final for task in list_tasks(export, spec)]
+
+
+def _explain_hold(spec: Json, ended: list[bool], replicas: int | None) -> str:
+    """Return why the service must not start, or ""."""
+    if replicas == 0:
+        return "you asked for 0 replicas"
+    if _is_job(spec):
+        return "" if "swarm.job.cron" in (spec.get("Labels") or {}) else "an import does not run a job again"
+    return "its tasks have ended" if ended and all(ended) else ""
+
+
+def _hold(spec: Json) -> str:
+    """Change the spec so that it gets no tasks. Returns the arguments of `docker service` that undo this."""
+    mode = spec["Mode"] = spec.get("Mode") or {"Replicated": {}}
+    for kind, count in (("Replicated", "Replicas"), ("ReplicatedJob", "TotalCompletions")):
+        if kind in mode:
+            before = mode[kind].get(count) or 1
+            mode[kind][count] = 0
+            return f"scale {spec['Name']}={before}"
+    _constrain(spec, HOLD)
+    return f"update --constraint-rm {HOLD} {spec['Name']}"
+
+
+def _constrain(spec: Json, constraint: str) -> None:
+    task = spec["TaskTemplate"]
+    task["Placement"] = {**(task.get("Placement") or {}), "Constraints": [*list_constraints(spec), constraint]}
+
+
+def check_secrets(export: Json, known: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each exported secret that is not among the `known` names."""
+    for name in (secret["Name"] for secret in export.get("secrets") or []):
+        if name not in known:
+            remedy = "Set it in swarm_adopt_secrets, or save the export while a running task mounts the secret."
+            yield Finding(SECRET, name, f"the value of secret {name} is unknown", remedy)

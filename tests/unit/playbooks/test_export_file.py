@@ -1,0 +1,70 @@
+"""Secrets pass through real Ansible, an export file and an import byte for byte."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from pathlib import Path
+
+from swarm_agent.model.objects import Secret, Service
+from tests.support.labkit import ROOT, run
+from tests.unit.api.kit import http_engine, open_door
+
+PLAYBOOK = """
+- hosts: localhost
+  gather_facts: false
+  vars:
+    export:
+      nodes: []
+      networks: []
+      tasks: [{ID: t, Service: web, Slot: 1, Hostname: first, State: running}]
+      secrets: [{ID: a, Name: mounted, Labels: {}}, {ID: b, Name: binary, Labels: {}}, {ID: c, Name: decoded, Labels: {}}]
+      services:
+        - Name: web
+          TaskTemplate: {Networks: [{Target: host}], ContainerSpec: {Image: web, Hostname: !unsafe "w{{.Task.Slot}}"}}
+    survey: {node_id: n, secrets: {a: /wAK}, volumes: {}, anonymous: {t: {/state: abc}}}
+    given: {binary: !!binary /gAK, decoded: "{{ '/QAK' | b64decode }}"}
+  module_defaults:
+    swarm.cluster.swarm_import: {socket: "{{ socket }}"}
+  tasks:
+    - swarm.cluster.swarm_export_file: {dest: "{{ file }}", export: "{{ export }}", hosts: ["{{ survey }}"]}
+      register: told
+      failed_when: "'import-secret:binary' not in told.msg or 'import-anonymous:web:/state' not in told.msg"
+    - swarm.cluster.swarm_export_file: {dest: "{{ file }}", export: "{{ export }}", hosts: []}
+      register: poorer
+      ignore_errors: true
+    - swarm.cluster.swarm_import: {src: "{{ file }}", secrets: {binary: 012345}}
+      register: unquoted
+      ignore_errors: true
+    - swarm.cluster.swarm_import: {src: "{{ file }}", secrets: "{{ given }}"}
+      register: partial
+    - swarm.cluster.swarm_import: {src: "{{ file }}", allow: ["import-anonymous:web:/state"]}
+      register: whole
+    - assert:
+        that:
+          - poorer is failed and 'choose another file' in poorer.msg
+          - unquoted is failed and 'quotes' in unquoted.msg
+          - not partial.complete
+          - whole.complete and whole.actions == ['created service web']
+"""
+
+
+async def test_an_export_file_is_encrypted_and_imports_exact_secrets(tmp_path: Path) -> None:
+    file, playbook, password = (tmp_path / name for name in ("swarm.vault", "play.yml", "password"))
+    playbook.write_text(PLAYBOOK)
+    password.write_text("correct horse")
+    async with http_engine(tmp_path / "engine.sock"), open_door(tmp_path, tmp_path / "engine.sock") as door:
+        await door.call("POST", "/swarm/init", {})
+        variables = json.dumps(
+            {"file": str(file), "socket": str(door.path), "ansible_python_interpreter": sys.executable}
+        )
+        command = [str(Path(sys.executable).with_name("ansible-playbook")), str(playbook), "-vvv", "--diff"]
+        command += ["-i", "localhost,", "-c", "local", "-e", variables, "--vault-password-file", str(password)]
+        done = await asyncio.to_thread(run, command, cwd=ROOT, stdin="", timeout=300)
+        view = door.store.view()
+    secrets = {secret.spec.name: secret.spec.data for secret in view.all(Secret)}
+    assert secrets == {"mounted": b"\xff\0\n", "binary": b"\xfe\0\n", "decoded": b"\xfd\0\n"}
+    assert [it.spec.task_template.container_spec.hostname for it in view.all(Service)] == ["w{{.Task.Slot}}"]
+    assert file.read_text().startswith("$ANSIBLE_VAULT;") and file.stat().st_mode & 0o077 == 0
+    assert "/wAK" not in done.out + done.err

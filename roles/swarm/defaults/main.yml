@@ -157,6 +157,11 @@ swarm_with_registry_auth: false
 swarm_adopt_from: >-
   {{ adopt_from if q("ansible.builtin.varnames", "^adopt_from$")
      else "" }}
+swarm_adopt_save: ""
+swarm_adopt_hosts: "managers:workers"
+swarm_adopt_file: ""
+swarm_adopt_nodes: {}
+swarm_adopt_allow: []
 swarm_adopt_apply: >-
   {{ adopt_apply if q("ansible.builtin.varnames", "^adopt_apply$")
      else false }}

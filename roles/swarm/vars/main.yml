@@ -454,6 +454,27 @@ swarm_variables:
     description: Inventory host that is a manager of the Docker Swarm to copy.
     type: str
     default: ""
+  swarm_adopt_save:
+    description: File in which to save an export of the Swarm, encrypted with the run's Vault password. Nothing is imported.
+    type: str
+    default: ""
+  swarm_adopt_hosts:
+    description: Pattern of the inventory hosts from which C(swarm_adopt_save) reads secrets and volumes.
+    type: str
+    default: managers:workers
+  swarm_adopt_file:
+    description: Export file to import, in place of C(swarm_adopt_from).
+    type: str
+    default: ""
+  swarm_adopt_nodes:
+    description: The hostname of each node's successor, by its former hostname, where they differ.
+    type: dict
+    default: {}
+  swarm_adopt_allow:
+    description: Findings to accept, each as C(KIND:SUBJECT).
+    type: list
+    elements: str
+    default: []
   swarm_adopt_apply:
     old_name: adopt_apply
     description: Whether to copy the objects. Otherwise C(adopt.yml) only shows the plan.
@@ -461,7 +482,7 @@ swarm_variables:
     default: false
   swarm_adopt_secrets:
     old_name: adopt_secrets
-    description: Secret values by name. You must provide them, because the API does not return them.
+    description: Secret values by name, as strings or C(!!binary). The API does not return them, but an export file has them.
     type: dict
     default: {}
   swarm_adopt_services:
@@ -471,7 +492,7 @@ swarm_variables:
     elements: str
   swarm_adopt_replicas:
     old_name: adopt_replicas
-    description: Initial number of tasks for replicated services. By default, they keep their current number.
+    description: Initial number of tasks for replicated services. By default, they keep their current number. With 0, no service starts.
     type: int
   swarm_adopt_keep_subnets:
     old_name: adopt_keep_subnets

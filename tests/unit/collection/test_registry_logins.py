@@ -123,7 +123,7 @@ async def test_an_import_sends_credentials_and_names_unknown_secrets(swarm, modu
     export = {"services": [spec], "secrets": [{"Name": "db_password", "Labels": {}}]}
     told = await module("swarm_import", export=export, registry_auth=[LOGIN], secrets={"db_pasword": "zzz"})
     assert stored_login(swarm)["username"] == "deploy"
-    [skipped] = told["skipped"]
+    skipped = told["skipped"][0]
     assert "secret db_pasword" in skipped and "db_password" in skipped
 
 

@@ -19,7 +19,8 @@ PLAYBOOK = """
       nodes: []
       networks: []
       tasks: [{ID: t, Service: web, Slot: 1, Hostname: first, State: running}]
-      secrets: [{ID: a, Name: mounted, Labels: {}}, {ID: b, Name: binary, Labels: {}}, {ID: c, Name: decoded, Labels: {}}]
+      secrets:
+        [{ID: a, Name: mounted, Labels: {}}, {ID: b, Name: binary, Labels: {}}, {ID: c, Name: decoded, Labels: {}}]
       services:
         - Name: web
           TaskTemplate: {Networks: [{Target: host}], ContainerSpec: {Image: web, Hostname: !unsafe "w{{.Task.Slot}}"}}
@@ -64,7 +65,7 @@ async def test_an_export_file_is_encrypted_and_imports_exact_secrets(tmp_path: P
         done = await asyncio.to_thread(run, command, cwd=ROOT, stdin="", timeout=300)
         view = door.store.view()
     secrets = {secret.spec.name: secret.spec.data for secret in view.all(Secret)}
-    assert secrets == {"mounted": b"\xff\0\n", "binary": b"\xfe\0\n", "decoded": b"\xfd\0\n"}
+    assert secrets == {"mounted": "/wAK", "binary": "/gAK", "decoded": "/QAK"}
     assert [it.spec.task_template.container_spec.hostname for it in view.all(Service)] == ["w{{.Task.Slot}}"]
     assert file.read_text().startswith("$ANSIBLE_VAULT;") and file.stat().st_mode & 0o077 == 0
     assert "/wAK" not in done.out + done.err

@@ -3,8 +3,8 @@
 # SPDX-License-Identifier: GPL-3.0-or-later
 """Reads and writes export files with the Vault password of the run. Their content is never on a disk in clear.
 
-Ansible's public calls do not fit: the filter `vault` needs the password as a variable, and `get_real_file` decrypts into
-a temporary file. So these functions use the loader's own VaultLib.
+Ansible's public calls do not fit: the filter `vault` needs the password as a variable, and `get_real_file` decrypts
+into a temporary file. So these functions use the loader's own VaultLib.
 """
 
 from __future__ import annotations

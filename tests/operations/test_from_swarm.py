@@ -59,7 +59,7 @@ def exec_in(host: Host, service: str, script: str) -> str:
 
 def await_rows(lab: Lab, *rows: str) -> None:
     """Wait until the web service reads these rows from the store, by name and across the hosts."""
-    read = "timeout 3 wget -qO- shop_db/rows"
+    read = "timeout 3 wget -qO- tasks.shop_db/rows"  # Swarm has no VIPs on a kernel without IPVS
     eventually(lambda: tuple(exec_in(lab.host("host1"), "web", read).split()) == rows, timeout=120)
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from swarm_agent.identity.addresses import split_host_port
-from swarm_agent.manager.backups import findings, jobs, offsite, replication, sets
+from swarm_agent.manager.backups import findings, jobs, offsite, sets, survivors
 from swarm_agent.manager.orchestrator.tasks import constraints_of, may_run_on
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backups import CLUSTER, BackupState, Snapshot
@@ -140,16 +140,8 @@ def _unmet_constraints(view: Reader, volume: Volume, gone: Collection[str]) -> l
 
 def _list_surviving(view: Reader, state: BackupState, gone: Collection[str]) -> list[Snapshot]:
     hosts = {node.description.hostname for node in view.all(Node) if node.id not in gone}
-
-    def survives(snapshot: Snapshot) -> bool:
-        if state.plan.repository == CLUSTER:
-            return bool(replication.find_holders(view, state, snapshot).difference(gone))
-        return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
-
-    return [
-        jobs.apply_restored_generation(state, it)
-        for it in (*filter(survives, state.snapshots), *offsite.list_snapshots(view, state))
-    ]
+    found = (*survivors.list_surviving(view, state, gone, hosts), *offsite.list_snapshots(view, state))
+    return [jobs.apply_restored_generation(state, it) for it in found]
 
 
 def begin(view: Reader, members: RaftMembership, own: Node, lost: Collection[str], now: str) -> QuorumRecovery:

@@ -5,7 +5,6 @@ Unlike a restore, it stays the same node, so its tasks keep running and its volu
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection
 
 from msgspec.structs import replace
@@ -16,11 +15,7 @@ from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.quorum import ManagerPosition, QuorumReport
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.stack.access import AccessKey
-from swarm_agent.pki import authority, locking, tls
-from swarm_agent.pki.authority import Identity
-from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.raft.messages import RaftMember, RaftMembership
-from swarm_agent.rpc.server.signing import sign
 from swarm_agent.store.tx import Tx
 
 from . import quorum, state_backup
@@ -55,25 +50,13 @@ async def report(saved: Backup, common: QuorumReport, gossip_port: int) -> Quoru
 
 async def begin(saved: Backup, state: SavedState, own: Node, lost: Collection[str], now: str) -> NewCluster:
     """The backup's cluster with this node as its only manager. Raises ClusterError."""
-    cluster = saved.view.all(Cluster)[0]
     # The node may have been a manager at that time. It gets a new raft id, so its former one is dismissed too.
     recovery = quorum.begin(saved.view, _members(saved), replace(own, raft_id=0), lost, now)
     managers = [ManagerPeer(state.node_id, state.advertise_addr)]
     state = replace(state, role="manager", raft_id=new_raft_id(), managers=managers)
-    key = await asyncio.to_thread(authority.new_key)
-    identity = Identity(state.node_id, "manager", cluster.id)
-    cert = await sign(cluster, authority.new_signing_request(key), identity, tls.root_only_context)
 
     def first_change(tx: Tx) -> None:
         state_backup.take_over(tx, state, own.description.hostname)
         quorum.store(tx, recovery)
 
-    return NewCluster(
-        state,
-        NodeCertificate(cluster.trust_bundle, cert, key),
-        locking.parse_unlock_key(cluster.unlock_key),
-        first_change,
-        lambda folder, keys: state_backup.write_initial_snapshot(
-            folder, keys.raft_keys().raw, saved.head, saved.parts, state
-        ),
-    )
+    return await state_backup.build_cluster(saved, state, first_change)

@@ -17,7 +17,7 @@ import asyncio
 import base64
 import secrets
 import socket
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -127,15 +127,21 @@ async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str, progr
     RestoreRequest. Raises ClusterError when an external CA does not sign."""
     cluster = saved.view.all(Cluster)[0]
     state = first_manager(where, fresh if progress else identity_for(saved.view, hostname, fresh), cluster.id)
-    key = await asyncio.to_thread(authority.new_key)
-    identity = Identity(state.node_id, "manager", cluster.id)
-    cert = await sign(cluster, authority.new_signing_request(key), identity, tls.root_only_context)
 
     def first_change(tx: Tx) -> None:
         take_over(tx, state, hostname)
         if progress:
             give_up_hosts(tx, state.node_id, progress, secrets.token_bytes(KEY_SIZE))
 
+    return await build_cluster(saved, state, first_change)
+
+
+async def build_cluster(saved: Backup, state: SavedState, first_change: Callable[[Tx], None]) -> NewCluster:
+    """Return the backup's cluster, with a new certificate for its only manager. Raises ClusterError."""
+    cluster = saved.view.all(Cluster)[0]
+    key = await asyncio.to_thread(authority.new_key)
+    identity = Identity(state.node_id, "manager", cluster.id)
+    cert = await sign(cluster, authority.new_signing_request(key), identity, tls.root_only_context)
     return NewCluster(
         state,
         NodeCertificate(cluster.trust_bundle, cert, key),

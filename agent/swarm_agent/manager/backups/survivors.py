@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import node_is_lost
@@ -20,10 +22,12 @@ def find_volume_backup(view: Reader, volume_id: str, lost_node_id: str) -> Snaps
     if state is None:
         return None
     hosts = {it.description.hostname for it in view.all(Node) if it.id != lost_node_id and not node_is_lost(it)}
+    return jobs.find_newest_backup(replace(state, snapshots=list_surviving(view, state, {lost_node_id}, hosts)))
 
-    def survives_loss(snapshot: Snapshot) -> bool:
-        if state.plan.repository == CLUSTER:
-            return bool(replication.find_holders(view, state, snapshot) - {lost_node_id})
-        return not state.plan.repository.startswith("/") or snapshot.hostname in {"", *hosts}
 
-    return jobs.find_newest_backup(replace(state, snapshots=list(filter(survives_loss, state.snapshots))))
+def list_surviving(view: Reader, state: BackupState, gone: Collection[str], hosts: Collection[str]) -> list[Snapshot]:
+    """Return the backups that are readable without the nodes `gone`. `hosts` are the names of those that remain."""
+    if state.plan.repository == CLUSTER:
+        return [it for it in state.snapshots if replication.find_holders(view, state, it).difference(gone)]
+    is_folder = state.plan.repository.startswith("/")
+    return [it for it in state.snapshots if not is_folder or it.hostname in {"", *hosts}]

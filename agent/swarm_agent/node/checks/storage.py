@@ -10,13 +10,12 @@ import asyncio
 import contextlib
 import errno
 import os
-import threading
 from collections.abc import Callable
-from concurrent.futures import Future
 from pathlib import Path
 
 from swarm_agent.model.host.checks import STORAGE
 from swarm_agent.model.objects import Fault
+from swarm_agent.transfers.threads import in_thread
 
 FILE = ".swarm-agent-check"
 BLOCK = bytes(4096)
@@ -79,14 +78,4 @@ def _is_sandboxed(folder: Path) -> bool:
 
 async def _in_own_thread(call: Callable[[], list[Fault]]) -> list[Fault]:
     """A stalled disk holds the thread. One of the shared pool would be missed, and would keep the agent from ending."""
-    outcome: Future[list[Fault]] = Future()
-
-    def run() -> None:
-        if outcome.set_running_or_notify_cancel():
-            try:
-                outcome.set_result(call())
-            except Exception as error:
-                outcome.set_exception(error)
-
-    threading.Thread(target=run, name="disk-check", daemon=True).start()
-    return await asyncio.wrap_future(outcome)
+    return await asyncio.wrap_future(in_thread(call))

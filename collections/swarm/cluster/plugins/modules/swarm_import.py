@@ -143,10 +143,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import Decla
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.volume_changes import (
-    adopt_volume,
-    await_arrival,
-)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
     DIFFERENT,
     Blobs,
@@ -157,6 +153,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import Services
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volume_changes import (
+    adopt_volume,
+    await_arrival,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import list_managed_volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent, Finding
 

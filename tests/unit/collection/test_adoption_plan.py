@@ -63,6 +63,11 @@ def test_a_partly_ended_service_needs_consent() -> None:
     assert list_stops(plan(export)) == ["import-rerun:db"]
 
 
+def test_a_running_job_needs_consent() -> None:
+    assert list_stops(plan(make_export(mode={"ReplicatedJob": {}}))) == ["import-unfinished:db"]
+    assert not list_stops(plan(make_export(mode={"ReplicatedJob": {}}, state="complete")))
+
+
 def test_labels_and_constraints_follow_a_node_to_its_successor() -> None:
     export = make_export(Placement={"Constraints": ["node.id == oldz", "node.id!=olda", "node.labels.disk==ssd"]})
     export["nodes"][2]["Labels"] = {"disk": "ssd"}
@@ -99,7 +104,8 @@ def test_a_start_on_doubtful_data_needs_consent(export: Json, target: Json) -> N
 def test_a_task_that_could_move_after_the_export_needs_consent() -> None:
     export = make_export("v")
     export["nodes"][0]["Availability"] = "active"
-    assert list_stops(plan(export, copies={"v": {"a", "b"}})) == ["import-data:v"]
+    for replicas in (None, 0):
+        assert list_stops(plan(export, replicas, copies={"v": {"a", "b"}})) == ["import-data:v"]
     assert not plan(export, copies={"v": {"b"}}).findings
 
 

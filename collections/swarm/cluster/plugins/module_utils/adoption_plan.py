@@ -22,6 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.f
 LABELS = Kind("import-labels", Severity.CONSENT, "a former hostname", "A node's labels are not imported.")
 PLACEMENT = Kind("import-placement", Severity.CONSENT, "a service", "No node meets a service's constraints.")
 RERUN = Kind("import-rerun", Severity.CONSENT, "a service", "Tasks that have ended would run again.")
+UNFINISHED = Kind("import-unfinished", Severity.CONSENT, "a job", "A running job is not continued.")
 SECRET = Kind("import-secret", Severity.CONSENT, "a secret", "A secret without a value is not imported.")
 ADAPTED = Kind("import-adapted", Severity.WARNING, "a service or a node", "It differs from its original.")
 
@@ -114,7 +115,11 @@ def _plan_service(export: Json, declared: Json, uses: list[Use], target: Target,
     elif replicas is not None and read(spec, "Mode.Replicated") is not None:
         spec["Mode"]["Replicated"]["Replicas"] = replicas
     if reason or read(spec, "Mode.Replicated.Replicas") == 0:
-        findings = [finding.to_warning() for finding in findings]
+        # An adoption also chooses the data for later tasks, so it still needs its consent.
+        findings = [it if it.subject in data.adoptions else it.to_warning() for it in findings]
+    if _is_job(spec) and any(task["State"] == "running" for task in list_tasks(export, spec)):
+        fact = f"job {name} was running at the export, and the import does not continue it"
+        findings.append(Finding(UNFINISHED, name, fact, "Wait for its end, and export again."))
     if not is_placeable:
         fact = f"no node meets the constraints of service {name}: {', '.join(list_constraints(declared))}"
         findings.append(Finding(PLACEMENT, name, fact, _MAP))

@@ -165,6 +165,7 @@ nav:
   - From Swarm:
       - how-to/from-swarm.md
       - reference/compatibility.md
+      - reference/adopt.md
   - Internals:
       - Design:
           - design/architecture.md

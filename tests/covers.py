@@ -28,6 +28,7 @@ ROWS = (
     # The agent
     ("A/api/* A/system/engine.py", "services stack other_clients released_clients cli_beside_swarm engines anywhere"),
     ("A/system/activation.py A/daemon.py A/api/listener.py A/worker/socket_mounts.py", "agent_socket real_stack"),
+    ("A/api/network*.py A/api/plain_containers.py A/api/remote.py", "ids_beside_swarm"),
     ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments"),
     ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/proxy.py A/*/runs.py", "project_verbs anywhere"),
     ("A/backups/scratch/* A/*/proofs/reads.py A/api/backup_re* A/api/frames.py L/*backup_reads* S/*/backup_*", "undo"),
@@ -91,6 +92,7 @@ ROWS = (
     ("S/hosts/* L/*/clusters.py", "one_command"),
     ("S/hosts/replacing.py S/hosts/host_keys.py playbooks/replace_* playbooks/find_lost_*", "lost_cluster"),
     ("L/operations/recovery* playbooks/tasks/recover_nodes.yml", "lost_cluster"),
+    ("U/adoption* P/*/*export* P/*/swarm_import.py playbooks/adopt.yml docs/how-to/from-swarm.md", "from_swarm"),
     ("playbooks/* roles/*", "playbook_lint"),
     ("playbooks/* roles/cluster/* roles/node/* U/membership.py", "site verbs"),
     ("roles/preflight/* U/preflight.py U/hostfacts.py U/supported.py", "preflight"),
@@ -116,7 +118,7 @@ ROWS = (
     ("docs/start/tutorial.md Makefile A/raft/* A/manager/orchestrator/* A/*volume*", "story"),
     ("examples/notes-ha/* docs/how-to/database-failover.md", "failover"),
     ("collections/swarm/lab/* roles/lab/*", "lab snapshot keyring"),
-    ("tests/beside/*", "cli_beside_swarm"),
+    ("tests/beside/*", "cli_beside_swarm ids_beside_swarm"),
 )
 
 

@@ -10,9 +10,11 @@ import re
 
 from msgspec.structs import replace
 
+from swarm_agent.system.engine import ANSWER_SECONDS
+
 from .context import LocalContext
 from .engine_queries import EngineClient, EngineNetwork, overlay_of
-from .message import Response
+from .message import Request, Response
 
 # The key EndpointID tells an endpoint from a user's label: labels are sorted, so that key cannot follow there.
 _NETWORK_ID = re.compile(rb'("NetworkID": ?")([0-9a-f]{64})(?=", ?"EndpointID")')
@@ -29,8 +31,14 @@ async def translate_ids(engine: EngineClient, reply: Response) -> Response:
     )
 
 
+async def show_containers(engine: EngineClient, path: str, request: Request) -> Response:
+    """List or inspect an engine's containers. Measuring their size may take long."""
+    reply = await engine.call("GET", path, request.query, timeout=None if request.flag("size") else ANSWER_SECONDS)
+    return await translate_ids(engine, reply)
+
+
 async def show_local(context: LocalContext) -> Response:
-    """List or inspect this host's containers. With `size`, the engine may take long."""
+    """List or inspect this host's containers. A request without an API version gets the engine's newest."""
     request = context.request
-    reply = await context.engine.call("GET", request.versioned(request.path), request.query, timeout=None)
-    return await translate_ids(context.engine, reply)
+    path = request.path if request.has_all_fields else request.versioned(request.path)
+    return await show_containers(context.engine, path, request)

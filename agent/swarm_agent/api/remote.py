@@ -34,7 +34,7 @@ from swarm_agent.store.view import Reader
 from .context import LocalContext, LocalHandler
 from .engine_queries import EngineClient, engine_of
 from .message import Response
-from .network_ids import show_local, translate_ids
+from .network_ids import show_containers, show_local
 from .own_disks import make_room_for_exec
 
 MAX_EXECS = 10_000  # cached exec locations; the oldest are evicted first
@@ -153,8 +153,7 @@ class RemoteContainers:
 
 async def _show_container(task: Task, context: LocalContext) -> Response:
     async with engine_of(context.node, task.node_id) as engine:
-        reply = await engine.call("GET", f"/containers/{task.container_id}/json", context.request.query)
-        return await translate_ids(engine, reply)
+        return await show_containers(engine, f"/containers/{task.container_id}/json", context.request)
 
 
 async def _inspect(task: Task, context: LocalContext) -> Response:

@@ -215,11 +215,11 @@ async def test_one_connection_carries_cluster_calls_and_then_an_engine_call(tmp_
             b"POST /services/create HTTP/1.1\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n"
             + chunked
             + b"\r\nGET /v1.41/services/a HTTP/1.1\r\n\r\n"
-            b"GET /v1.41/containers/json HTTP/1.1\r\nHost: docker\r\n\r\n"
+            b"GET /v1.41/images/json HTTP/1.1\r\nHost: docker\r\n\r\n"
         )
         answer = await door.raw(sent)
         assert re.findall(rb"HTTP/1\.1 (\d+) ", answer) == [b"200", b"201", b"200", b"200"]
-        assert b'{"engine": "/containers/json"}' in answer, "and the connection ends with the engine's answer"
+        assert b'{"engine": "/images/json"}' in answer, "and the connection ends with the engine's answer"
 
 
 @pytest.mark.parametrize(

@@ -134,6 +134,14 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def add_allow(parser: argparse.ArgumentParser, **flags: str) -> None:
+    """Give a verb --allow, and after it the released flags, each with the kinds that it allows."""
+    summary = "go on despite this one finding, such as empty:BANNER; a refusal prints the words (repeatable)"
+    parser.add_argument("--allow", action="append", default=[], metavar="KIND:SUBJECT", help=summary)
+    for flag, kinds in flags.items():
+        parser.add_argument(f"--{flag.replace('_', '-')}", action="store_true", help=f"allow every finding of: {kinds}")
+
+
 def add_drop_writes(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--drop-writes",

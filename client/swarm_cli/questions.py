@@ -10,6 +10,7 @@ import os
 import sys
 
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.findings import Consent, Finding
 
 
 def add_yes(parser: argparse.ArgumentParser) -> None:
@@ -28,15 +29,29 @@ def is_attended() -> bool:
         return True
 
 
+def _ask(*lines: str) -> bool:
+    sys.stdout.flush()
+    printable = "\n".join("".join(letter if letter.isprintable() else "?" for letter in line) for line in lines)
+    print(f"{printable} [y/N] ", end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
 def ask_on_terminal(question: str, yes: bool) -> None:
     """Ask a person, and raise ClientError unless the answer is yes."""
-    if yes or not is_attended():
-        return
-    sys.stdout.flush()
-    printable = "".join(letter if letter.isprintable() else "?" for letter in question)
-    print(f"{printable} [y/N] ", end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+    if not yes and is_attended() and not _ask(question):
         raise ClientError("nothing was changed")
+
+
+def read_consent(options: argparse.Namespace) -> Consent:
+    """Return the consent of a verb's options. A person is asked for the rest; --yes allows no finding."""
+
+    def ask(findings: list[Finding]) -> bool:
+        return _ask(*"\n".join(map(str, findings)).split("\n"), f"Allow {findings[0].words}?")
+
+    given = vars(options)
+    return Consent.from_options(
+        given, ask if is_attended() and not (given.get("dry_run") or given.get("yes")) else None
+    )
 
 
 def ask_to_overwrite(path: str | os.PathLike[str], yes: bool) -> None:

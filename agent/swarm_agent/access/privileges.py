@@ -122,6 +122,11 @@ class Privilege:
         return self.value if self.kind == BY_ADMINISTRATOR else f"{self.kind}={self.value}"
 
     @property
+    def grant(self) -> str:
+        """Return the KIND=VALUE that would allow it, or ""."""
+        return "" if self.is_name_clash or self.kind in (NEVER, BY_ADMINISTRATOR) else self.title
+
+    @property
     def refusal(self) -> str:
         if self.is_name_clash:
             return f"{self.cause}. {RENAME_VOLUME}"

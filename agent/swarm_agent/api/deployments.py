@@ -41,7 +41,8 @@ async def list_history(context: Context) -> Response:
 
 async def list_services(context: Context) -> Response:
     view = await context.store.read()
-    return json_response(view.find(KeptService, deployment_id=history.find(view, context.term).id))
+    kept = view.find(KeptService, deployment_id=history.find(view, context.term).id)
+    return json_response([history.mark_equal_blobs(view, service) for service in kept])
 
 
 async def begin(context: Context) -> Response:
@@ -63,8 +64,10 @@ async def note_backup(context: Context) -> Response:
 
 
 async def end(context: Context) -> Response:
-    result = context.request.json(Ending).result
-    return json_response(await _finish(context.store, context.term, result))
+    ending = context.request.json(Ending)
+    if ending.allowed:
+        await context.store.update(lambda tx: history.note_allowed(tx, context.term, ending.allowed))
+    return json_response(await _finish(context.store, context.term, ending.result))
 
 
 async def _finish(store: Store, id_: str, result: DeploymentResult) -> Deployment:

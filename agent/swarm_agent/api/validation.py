@@ -34,6 +34,7 @@ from swarm_agent.model.stack.deployments import KeptBlob
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_agent.worker.engine_rules import Objection, objections
+from swarm_client.rules.grants import ACCESS, LOST_GRANT, REJECTED
 
 from .context import Context
 from .message import Response, json_response
@@ -62,6 +63,8 @@ class Rejection(Object, frozen=True):
     part: str = always(str)
     message: str = always(str)
     warning: bool = False  # the change would be accepted
+    kind: str = always(lambda: REJECTED.name)
+    grant: str = ""  # the KIND=VALUE that would allow the change
 
 
 async def validate(context: Context) -> Response:
@@ -71,27 +74,31 @@ async def validate(context: Context) -> Response:
         raise BadRequest(limits.refusal(limits.PROPOSALS, len(changes)))
     grant = context.key.grant if context.key is not None else None
     before = await context.store.read()
-    unchanged, tx, found = context.store.draft(), context.store.draft(), []
+    unchanged, tx = context.store.draft(), context.store.draft()
+    found: list[Rejection] = []
     uncreated: set[str] = set()
     for position, change in enumerate(changes):
+        reject = partial(Rejection, change=position)
         try:
-            problems = _try_as(grant, tx, change, context.manager.gossip_port)
+            objected = _try_as(grant, tx, change, context.manager.gossip_port)
+            problems = [reject(part=part, message=message) for part, message in objected]
         except writes.NotGranted as refused:
             # A service must not be advised to borrow what the project has tried to create.
             missing = [it for it in refused.missing if it.title not in uncreated]
-            problems = list(dict.fromkeys((it.part, it.refusal) for it in missing))
+            problems = [reject(part=it.part, message=it.refusal, kind=ACCESS.name, grant=it.grant) for it in missing]
         except ClusterError as error:
-            problems = [(error.part, str(error))]
+            problems = [reject(part=error.part, message=str(error))]
         uncreated.update(_list_created(change) if problems else ())
-        found += [Rejection(change=position, part=part, message=message) for part, message in problems]
+        found += dict.fromkeys(problems)
     if context.request.flag("warnings"):
         rejected = {rejection.change for rejection in found}
         accepted = {position: change for position, change in enumerate(changes) if position not in rejected}
         for position, text in _warnings(before, tx if grant is None else DryRun(grant, tx), accepted):
             found.append(Rejection(change=position, message=text, warning=True))
         if grant is not None and accepted:
-            texts = writes.lost_privileges(grant, unchanged, tx) + writes.list_lent_objects(grant, unchanged, tx)
-            found += [Rejection(change=max(accepted), message=text, warning=True) for text in texts]
+            warn = partial(Rejection, change=max(accepted), warning=True)
+            found += [warn(message=it, kind=LOST_GRANT.name) for it in writes.lost_privileges(grant, unchanged, tx)]
+            found += [warn(message=it) for it in writes.list_lent_objects(grant, unchanged, tx)]
     return json_response(found)
 
 

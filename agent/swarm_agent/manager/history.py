@@ -14,8 +14,8 @@ from swarm_agent.model.backup.backups import BackupState, JobAction
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6, V0_7, V0_8
-from swarm_agent.model.objects import Network, Secret, Service
+from swarm_agent.model.levels import V0_6, V0_7, V0_8, V0_9
+from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ContainerSpec, NetworkSpec, ServiceSpec
@@ -50,6 +50,7 @@ RESTORABLE = (DeploymentResult.SUCCEEDED, DeploymentResult.SUBMITTED, Deployment
 _LONGEST = 200  # characters of a user or commit
 _LONGEST_SOURCE = 5000
 _LONGEST_INPUTS = 100_000
+_LONGEST_FACTS = 20_000  # of all waived findings
 
 
 def of_stack(view: Reader, stack: str) -> list[Deployment]:
@@ -85,6 +86,7 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     entry = Deployment(
         id=new_id(rng), stack=request.stack, number=number, user=user, commit=commit, restores=request.restores
     )
+    entry = _with_allowed(tx, entry, request.allowed)
     if request.lineage is not None and levels.current(tx) >= V0_7:
         entry = replace(entry, lineage=_checked_lineage(request.lineage))
     if levels.current(tx) >= V0_8:
@@ -93,6 +95,21 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
         return tx.create(replace(entry, source=_checked(request.source)))
     restored = next((it.source for it in earlier if it.number == request.restores), None)
     return tx.create(replace(entry, source=restored or (earlier[-1].source if earlier else None)))
+
+
+def note_allowed(tx: Tx, id_: str, allowed: dict[str, str]) -> None:
+    """Replace the waived findings of a running deployment. Raises NotFound, Conflict, BadRequest."""
+    tx.update(_with_allowed(tx, _running(tx, id_), allowed))
+
+
+def _with_allowed(view: Reader, entry: Deployment, allowed: dict[str, str]) -> Deployment:
+    """Return the entry with its waived findings. The more there are, the shorter are their facts."""
+    if not allowed or levels.current(view) < V0_9:
+        return entry
+    if len(encode(list(allowed))) > _LONGEST_INPUTS:
+        raise BadRequest(f"the names of a deployment's allowed findings may have up to {_LONGEST_INPUTS} bytes")
+    longest = max(_LONGEST_FACTS // len(allowed), 1)
+    return replace(entry, allowed={words: to_one_line(fact, longest) for words, fact in allowed.items()})
 
 
 def _choose_inputs(request: Beginning, earlier: list[Deployment]) -> DeploymentInputs | None:
@@ -168,6 +185,21 @@ def _blobs(view: Reader, spec: ServiceSpec) -> Iterator[KeptBlob]:
     for text in (text for label, text in spec.labels.items() if label.startswith(("swarm.http.", "swarm.backup."))):
         named = (view.by_name(Secret, word.strip()) for word in text.split(","))
         yield from (KeptBlob(kind="secret", id=it.id, name=it.spec.name) for it in named if it is not None)
+
+
+def mark_equal_blobs(view: Reader, kept: KeptService) -> KeptService:
+    """Name the blobs that only another version with the same content has replaced. No client can compare secrets."""
+
+    def identify(blob: KeptBlob) -> object:
+        retired = view.get(Retired, blob.id) or Retired()
+        found = view.get(Secret, blob.id) or view.get(Config, blob.id) or retired.secret or retired.config
+        if found is None or not found.spec.data:
+            return blob.id
+        return blob.kind, blob.name.rpartition("_v")[0] or blob.name, found.spec.data, str(found.spec.templating)
+
+    service = view.by_name(Service, kept.spec.name)
+    present = {identify(it): it.id for it in _blobs(view, service.spec)} if service else {}
+    return replace(kept, blobs=[replace(it, equal_id=present.get(identify(it), "")) for it in kept.blobs])
 
 
 def _request_for(spec: NetworkSpec) -> NetworkCreateRequest:

@@ -5,12 +5,15 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from swarm_cli.questions import read_consent
 from swarm_cli.session import Session
+from swarm_client.api.errors import ClientError
 from swarm_client.api.reading import Access
 from swarm_client.deploy.changes import Change, Plan
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.desired import Options
+from swarm_client.deploy.reviewing import settle_findings
 from swarm_client.deploy.rollout.applying import Applier
 from swarm_client.deploy.rollout.lock import hold_lock, identify_user
 from swarm_client.deploy.rollout.rolling import Rollout
@@ -27,6 +30,7 @@ class Changing:
     def __init__(self, session: Session, stack: Stack, lock: bool = True) -> None:
         self._output, self._options = session.output, Options(timeout=session.options.timeout)
         self._access, self.outcome = Access(stack.client, False, self._options.timeout), Outcome()
+        self._consent = read_consent(session.options)
         session.callback(self._output.warn, self.outcome.warnings)
         held = hold_lock(
             stack.client, stack.name, self._options.timeout, lambda it: self._output.heading(f"Waiting: {it}")
@@ -35,11 +39,15 @@ class Changing:
         self._rollout: Rollout | None = None
         self.state = read_deployed(self._access, stack.name)
 
-    def check_writes(self, plan: Plan, drop_writes: bool) -> list[str]:
-        """The refusals for what tasks have written to their content. With the user's consent they are warnings."""
-        if drop_writes:
-            self._output.warn(writes.describe_losses(self.state, plan))
-        return [] if drop_writes else writes.find_refusals(self.state, plan)
+    def settle(self, plan: Plan) -> None:
+        """Check what tasks have written, and apply the user's consent to all findings. Raises ClientError."""
+        plan.findings += writes.check_writes(self.state, plan)
+        try:
+            settle_findings(self._access.client, plan, self._consent, self.outcome.warnings)
+        except ClientError as refusal:
+            raise ClientError(f"{refusal}\nnothing was changed") from None
+        finally:
+            self._output.warn([*self.outcome.warnings, *self._consent.warn_of_unused()])
 
     def services(self, logins: bool = False) -> Services:
         """With `logins`, the services get the user's registry credentials."""
@@ -71,6 +79,7 @@ class Changing:
         """Make the block an entry of the history."""
         origin = {"User": identify_user(), **origin}
         recorder = Recorder(self._access.client, self.state.stack, origin, self.outcome.warnings, self.state.history)
+        recorder.allowed = self._consent.waived
         with recorder.record_result(success):
             recorder.begin()
             yield

@@ -43,7 +43,7 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
         project = read_with_stored(session, findings) if options.stored else read_project(options, findings)
     finally:
         output.warn(findings.warnings)
-        if not options.stored and findings.lacks_variable:
+        if not options.stored and (findings.lacks_variable or findings.needs_variable):
             output.aside("The cluster's variables were not read; --stored reads them.")
     services = dict(project.document["services"].items())
     for name in (it for it in options.services if it not in services):

@@ -7,14 +7,15 @@ import contextlib
 from dataclasses import dataclass, field
 from functools import partial
 
-from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
+from swarm_cli.questions import read_consent
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.compose.nodes import Findings
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import describe_backup
-from swarm_client.deploy.desired import Desired, Options
+from swarm_client.deploy.desired import Desired, assemble_options
 from swarm_client.deploy.plan.selection import select_services
 from swarm_client.deploy.progress import Status
 from swarm_client.deploy.run import Deployment, Outcome
@@ -29,7 +30,6 @@ from swarm_client.project.plan_text import (
     format_unread_images,
 )
 from swarm_client.project.preparing import prepare_project
-from swarm_client.resources.repositories import limit_origin
 from swarm_client.transport.manager import Manager
 
 from .files import read_with_stored
@@ -49,15 +49,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--pull", help="pull the newest image of each tag, also for base images")
     add("--prune", "--remove-orphans", help="remove services that are no longer in the compose files")
     add("--no-registry-auth", help="do not send your registry credentials to the cluster")
-    add("--take-over", help="deploy even if the stack belongs to another project, or its data to another stack")
-    add("--allow-empty", help="let variables and files that are empty or missing here replace deployed ones")
-    add("--allow-older", help="deploy even if your git history does not contain the deployed commit")
-    add("--allow-database-change", help="let PostgreSQL start empty, or on the data of another major version")
-    add(
-        "--allow-local",
-        help="let values and files that only this checkout has replace those deployed from another machine",
+    add_allow(
+        parser,
+        take_over="project, volume, alias, path",
+        allow_empty="empty, missing, new-volume",
+        allow_older="older",
+        allow_database_change="database",
+        allow_local="local",
+        drop_writes="writes",
     )
-    add_drop_writes(parser)
     for side in ("task", "project"):
         summary = f"if a task and the project have both changed this file or folder, keep the {side}'s version"
         parser.add_argument(f"--keep-{side}", action="append", default=[], metavar="PATH", help=summary)
@@ -102,11 +102,12 @@ def deploy(session: Session, options: argparse.Namespace, output: Output) -> Non
 
 
 def _deploy(session: Session, options: argparse.Namespace, output: Output, report: Report, building: Building) -> None:
+    consent = read_consent(options)
     desired, origin = _read(session, building)
     desired = select_services(desired, options.services, options.no_deps, options.prune)
     report.stack, report.commit = desired.name, origin["Commit"]
-    recorded = limit_origin(origin, desired.named)
-    deployment = Deployment(session.client, desired, building.start(desired, _options(options, recorded)))
+    settings = building.start(desired, assemble_options(vars(options), desired, origin))
+    deployment = Deployment(session.client, desired, settings, consent)
     outcome = report.outcome = deployment.outcome
     losses = LossNews(session.client, desired.name, outcome.warnings)
     terminal = _Terminal(output, session.manager, desired, building, origin, outcome, losses)
@@ -137,26 +138,6 @@ def _read(session: Session, building: Building) -> tuple[Desired, Json]:
         return prepare_project(session.client, project, building)
     finally:
         session.output.warn(findings.warnings)
-
-
-def _options(options: argparse.Namespace, origin: Json) -> Options:
-    return Options(
-        prune=options.prune,
-        resolve_image="always" if options.pull else "changed",
-        rebuild=options.build or options.pull,
-        pull_bases=options.pull,
-        timeout=options.timeout,
-        take_over=options.take_over,
-        allow_empty=options.allow_empty,
-        allow_older=options.allow_older,
-        allow_local=options.allow_local,
-        allow_database_change=options.allow_database_change,
-        drop_writes=options.drop_writes,
-        keep_task=options.keep_task,
-        keep_project=options.keep_project,
-        origin=origin,
-        logins={"with_registry_auth": not options.no_registry_auth},
-    )
 
 
 @dataclass

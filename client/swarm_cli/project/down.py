@@ -12,15 +12,16 @@ from swarm_cli.questions import ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.errors import ApiError, ClientError
-from swarm_client.deploy.checking import find_cluster_refusals
+from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down
+from swarm_client.deploy.desired import prefix_service
 from swarm_client.operations.maintenance import read_maintenance
 from swarm_client.project.plan_text import format_plan
 from swarm_client.resources import history, logs
 from swarm_client.resources.repositories import limit_origin
 from swarm_client.resources.stack_variables import list_variables
-from swarm_client.rules.grants import LOST_FOR_GOOD
+from swarm_client.rules.grants import LOST_GRANT
 from swarm_client.rules.words import format_count
 
 from .changing import Changing
@@ -79,13 +80,13 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
     output.diff(format_plan(plan))
     losses = [
-        *writes.describe_losses(state, plan),
+        *writes.check_writes(state, plan),
         *stack.anonymous_data([state.services[name] for name in sorted(leaving)]),
     ]
     with contextlib.suppress(ApiError):  # a removal needs no check, only its warnings
-        find_cluster_refusals(stack.client, plan, lambda *_: "")
-    losses += [text for text in plan.warnings if text.endswith(LOST_FOR_GOOD)]
-    output.warn([*plan.warnings, *losses])
+        plan.findings += [it for it in ask_cluster(stack.client, plan, prefix_service) if not it.stops]
+    losses += [it for it in plan.findings if it.kind is LOST_GRANT]
+    output.warn(map(str, [*plan.warnings, *plan.findings, *losses]))
     if options.dry_run:
         output.line("Nothing was changed.")
         return

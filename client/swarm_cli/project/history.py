@@ -33,6 +33,7 @@ def history(session: Session, output: Output, form: str) -> None:
         output.json([_make_document(entry) for entry in entries])
     elif entries:
         columns = {"BACKUP": _backups, "EVIDENCE": lambda entry: _describe_evidence(entry, stack.name)}
+        columns["ALLOWED"] = lambda entry: ", ".join(entry.get("Allowed", ()))
         filled = {title: describe for title, describe in columns.items() if any(map(describe, entries))}
         rows = [(*_cells(entry), *(describe(entry) for describe in filled.values())) for entry in entries]
         output.table(("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT", *filled), rows)
@@ -51,7 +52,7 @@ def _mark_lost_images(entry: Json, lost: set[str]) -> Json:
 
 
 def _make_document(entry: Json) -> Json:
-    fields = {key: entry.get(key) for key in _FIELDS}
+    fields = {key: entry.get(key) for key in _FIELDS} | {"Allowed": entry.get("Allowed", {})}
     return {**fields, "Backups": list_finished_backups(entry), "Evidence": entry.get("Evidence") or {}}
 
 

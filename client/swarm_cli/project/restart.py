@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
@@ -16,12 +16,12 @@ def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "restart", restart, "replace the tasks of the project's services")
     add_services(parser)
     add_timeout(parser)
-    add_drop_writes(parser)
+    add_allow(parser, drop_writes="writes")
     parser.add_argument("--no-deps", action="store_true", help="already the default; accepted for compatibility")
     parser.set_defaults(interrupted="Restarts that have started continue in the cluster.")
 
 
-def restart(session: Session, output: Output, services: list[str], drop_writes: bool) -> None:
+def restart(session: Session, output: Output, services: list[str]) -> None:
     """Replace tasks as an update does, and wait for the new ones. A job runs again only if you name it.
 
     It does not read changed files; `swarm deploy` does.
@@ -37,7 +37,6 @@ def restart(session: Session, output: Output, services: list[str], drop_writes: 
     if stopped and (services or all(stack.stopped([it]) for it in chosen)):
         raise ClientError(f"a restart does not start stopped services, and {stopped[0]}")
     output.warn(stopped)
-    if refusals := changing.check_writes(plan, drop_writes):
-        raise ClientError("\n".join([*refusals, "nothing was changed"]))
+    changing.settle(plan)
     output.heading(f"Restarting {', '.join(plan.needs)} of {stack}")
     changing.apply(plan)

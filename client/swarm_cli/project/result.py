@@ -84,7 +84,8 @@ def _document(report: Report) -> Json:
             for it in outcome.addresses
         ],
         "Backups": [{"Volume": it["Volume"], "ID": it["Snapshot"]["ID"]} for it in outcome.backups],
-        "Notes": outcome.plan.notes,
+        "Findings": [{key.capitalize(): value for key, value in it.to_dict().items()} for it in outcome.findings],
+        "Notes": outcome.plan.list_notes(),
     }
 
 

@@ -7,17 +7,17 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from swarm_cli.arguments import Commands, add_drop_writes, add_timeout, add_verb, positive
+from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.api.errors import ClientError
-from swarm_client.deploy.changes import Plan
-from swarm_client.deploy.checking import advise_one_grant, find_cluster_refusals, find_contested_names
+from swarm_client.deploy.changes import NO_IMAGE, Plan
+from swarm_client.deploy.checking import ask_cluster, find_contested_names
 from swarm_client.deploy.checks import comebacks, databases
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import folder_reading, merges, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore
+from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.image.images import is_available
 from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.rollback import choose_deployment, plan_rollback
@@ -30,6 +30,7 @@ from swarm_client.resources.registry_logins import parse_registry
 from swarm_client.resources.routes import HOST_LABEL
 from swarm_client.resources.service import IMAGE, Services
 from swarm_client.resources.stack_variables import list_variables, read_variables
+from swarm_client.rules.findings import Finding
 
 from .changing import Changing
 from .history import time_of
@@ -47,13 +48,7 @@ def add_commands(commands: Commands) -> None:
     add("-y", "--yes", help="do not ask for confirmation")
     add("--dry-run", help="print the plan and change nothing")
     add("--no-registry-auth", help="do not send your registry credentials for the restored services")
-    add(
-        "--allow-older",
-        help="roll back even if that restores replaced secrets or stored variables, "
-        "or removes newer access restrictions",
-    )
-    add("--allow-database-change", help="let PostgreSQL start empty, or on the data of another major version")
-    add_drop_writes(parser)
+    add_allow(parser, allow_older="old-value, open", allow_database_change="database", drop_writes="writes")
     add_timeout(parser)
     add_json(parser)
     parser.set_defaults(
@@ -95,24 +90,18 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     plan.notes += data_advice
     services = changing.services(not options.no_registry_auth)
     pull = None if options.dry_run else partial(pull_to_manager, services, tell=output.line)
-    of_databases = databases.find_refusals(services, changing.state, plan, options.allow_database_change, pull)
+    plan.findings += databases.check_databases(services, changing.state, plan, prefix_service, pull)
     about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
     output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
     output.diff(format_plan(plan))
-    refusals = (
-        plan.refusals
-        or [f"service {short}: {text}" for short, text in new_volumes.find_problems(changing.state, plan)]
-        or find_cluster_refusals(stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
-        or list(_missing_images(services, plan))
-    )
-    refusals += changing.check_writes(plan, options.drop_writes)
-    refusals += [f"service {short}: {text}" for short, text in of_databases]
-    if not options.allow_older:
-        listed = list_variables(stack.client, stack.name)
-        refusals += comebacks.find_refusals(changing.state, plan, variables, listed, entry)
-    output.warn(text for text in plan.warnings if not any(it.startswith(text) for it in refusals))
-    if refusals:
-        raise ClientError("\n".join([*refusals, *advise_one_grant(stack.client, refusals), "nothing was changed"]))
+    plan.findings += new_volumes.check_new_volumes(changing.state, plan, prefix_service)
+    if not plan.errors:
+        plan.findings += ask_cluster(stack.client, plan, prefix_service)
+    if not plan.errors:
+        plan.findings += _missing_images(services, plan)
+    listed = list_variables(stack.client, stack.name)
+    plan.findings += comebacks.check_comebacks(changing.state, plan, variables, listed, entry)
+    changing.settle(plan)
     if options.dry_run:
         output.line("Nothing was changed.")
         return
@@ -131,7 +120,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     output.diff(f"  {line}" for line in data_advice)
 
 
-def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
+def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:
     """A service that stops first would stay down."""
 
     def images(spec: Json | None) -> set[str]:
@@ -139,7 +128,8 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
 
     needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
     for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
-        yield f"no host has {image}, and it cannot be pulled; log in to its registry, or deploy that commit again"
+        remedy = "Log in to its registry, or deploy that commit again."
+        yield Finding(NO_IMAGE, image, f"no host has {image}, and it cannot be pulled", remedy)
 
 
 def _needs_logins(plan: Plan) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from swarm_cli.arguments import Commands, add_drop_writes, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 
@@ -21,7 +21,7 @@ def add_commands(commands: Commands) -> None:
         help="a service's name in the compose file, and its number of replicas",
     )
     add_timeout(parser)
-    add_drop_writes(parser)
+    add_allow(parser, drop_writes="writes")
     parser.set_defaults(
         interrupted="Changes that have started continue in the cluster; run the command again to finish."
     )
@@ -34,7 +34,7 @@ def _count(text: str) -> tuple[str, int]:
     return name, int(number)
 
 
-def scale(session: Session, counts: list[tuple[str, int]], drop_writes: bool) -> None:
+def scale(session: Session, counts: list[tuple[str, int]]) -> None:
     """Set the replicas of services, and wait until they run.
 
     A rollback or the next deployment resets the number. To keep it, set deploy.replicas in the compose file.
@@ -43,4 +43,4 @@ def scale(session: Session, counts: list[tuple[str, int]], drop_writes: bool) ->
     wanted = {scaling.named([name])[0]: count for name, count in counts}
     if len(wanted) < len(counts):
         raise ClientError("a service is named twice; give only one number for each service")
-    scaling.run("Scaling", wanted, drop_writes)
+    scaling.run("Scaling", wanted)

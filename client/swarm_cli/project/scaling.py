@@ -12,8 +12,9 @@ from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
 from swarm_client.api.waits import PATIENCE
 from swarm_client.deploy.changes import DeclareService, Plan
-from swarm_client.deploy.checking import find_cluster_refusals
+from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.data.backup_plans import list_covered
+from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.progress import ENDED, read_grace_seconds
 from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, read_replicas
@@ -47,17 +48,16 @@ class Scaling:
         services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
         return {self.state.to_short_name(name): service["Spec"] for name, service in services.items()}
 
-    def run(self, heading: str, counts: Mapping[str, int], drop_writes: bool = False, allow_mix: bool = False) -> None:
+    def run(self, heading: str, counts: Mapping[str, int], allow_mix: bool = False) -> None:
         """Give the services these replicas. Wait until the surplus tasks have ended, and the others are ready."""
         plan = plan_scale(self.state, counts, self.deployed)
         if any(counts[short] != read_replicas(self.deployed.get(short)) for short in plan.services):
             plan.notes.append("This lasts until a rollback, or a deployment that includes the service.")
         self._output.heading(f"{heading} {self.stack}")
-        self._check(plan, drop_writes)
+        self._check(plan)
         if not allow_mix:
             refuse_mix(self.stack.client, self._list_starting_volumes(plan))
         self._output.diff(format_plan(plan))
-        self._output.warn(plan.warnings)
         self._stop(plan, [short for short in plan.needs if not counts[short]])
         running = {short: needs for short, needs in plan.needs.items() if counts[short]}
         changes = [change for short, change in plan.services.items() if short in running]
@@ -85,21 +85,12 @@ class Scaling:
                 raise ClientError(f"{error}\nnot stopped: {left}", remedy="run the command again") from None
             raise
 
-    def _check(self, plan: Plan, drop_writes: bool) -> None:
+    def _check(self, plan: Plan) -> None:
         shrinking = [change.current for change in plan.services.values() if change.current and _shrinks(change)]
-        losses = list(self.stack.anonymous_data(shrinking))
-        refusals = (
-            plan.refusals
-            or self._changing.check_writes(plan, drop_writes)
-            or [f"{text}. To discard that data, add --drop-writes." for text in losses if not drop_writes]
-        )
-        if not refusals and any(change.after["replicas"] for change in plan.services.values()):  # a broken one may stop
-            refusals = find_cluster_refusals(
-                self.stack.client, plan, lambda short, _part, text: f"service {short}: {text}"
-            )
-        if refusals:
-            raise ClientError("\n".join([*refusals, "nothing was changed"]))
-        plan.warnings += losses
+        plan.findings += self.stack.anonymous_data(shrinking)
+        if not plan.errors and any(it.after["replicas"] for it in plan.services.values()):  # a broken one may stop
+            plan.findings += ask_cluster(self.stack.client, plan, prefix_service)
+        self._changing.settle(plan)
 
     def _await_surplus(self, short: str, count: int) -> bool:
         """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""

@@ -13,12 +13,14 @@ from swarm_client.api import caller
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.deploy.data.anonymous_volumes import list_anonymous_folders
+from swarm_client.deploy.data.writes import WRITES
 from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.project.origin import read_checkout
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
 from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules.findings import Finding
 
 from .files import find_stack
 
@@ -103,14 +105,15 @@ class Stack:
         fact = f"{', '.join(names)} {'are' if names[1:] else 'is'} stopped"
         return [f"{fact}; use `swarm start {' '.join(names)}`"] if names else []
 
-    def anonymous_data(self, services: list[Json]) -> Iterator[str]:
+    def anonymous_data(self, services: list[Json]) -> Iterator[Finding]:
         """Says what would go with these services' tasks. `swarm deploy` avoids most anonymous volumes, but
         `docker stack deploy` does not."""
         running = {it["ServiceID"]: it for it in self.tasks(services) if it["Status"]["State"] == "running"}
         for service in (it for it in services if it["ID"] in running):
             with contextlib.suppress(ApiError):  # its host is down
                 for folder in list_anonymous_folders(self.client, service, running[service["ID"]]):
-                    yield f"{folder} of {self.short(service)} is in no named volume, and would be lost"
+                    short = self.short(service)
+                    yield Finding(WRITES, short, f"{folder} of {short} is in no named volume, and would be lost")
 
     @cached_property
     def nodes(self) -> dict[str, Json]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_cli.arguments import Commands, add_drop_writes, add_services, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
@@ -17,11 +17,11 @@ def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "stop", stop, "stop the tasks of the project's services")
     add_services(parser)
     add_timeout(parser)
-    add_drop_writes(parser)
+    add_allow(parser, drop_writes="writes")
     parser.set_defaults(interrupted="Run the command again to stop the rest.")
 
 
-def stop(session: Session, output: Output, services: list[str], drop_writes: bool) -> None:
+def stop(session: Session, output: Output, services: list[str]) -> None:
     """Scale services to 0, in reverse dependency order, and wait until their tasks have ended.
 
     Volumes stay, but the containers are removed. `swarm start` or the next deployment starts new containers.
@@ -39,6 +39,6 @@ def stop(session: Session, output: Output, services: list[str], drop_writes: boo
             f"To leave {', '.join(unable)} running, "
             f"use `swarm stop {' '.join(able)}`. Or first use `swarm down {' '.join(unable)}`."
         )
-    scaling.run("Stopping", dict.fromkeys(chosen, 0), drop_writes)
+    scaling.run("Stopping", dict.fromkeys(chosen, 0))
     runs = [scaling.stack.short(it) for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
     output.warn(f"{name}, a command of `swarm run`, is still running; `swarm down {name}` stops it" for name in runs)

@@ -136,7 +136,7 @@ async def test_a_newer_commit_of_the_same_branch_must_contain_the_one_that_runs(
     await team.deploy("d")
     team.commit("stale", on=fork)
     refusal = await team.deploy("stale", code=1, full=full)
-    assert "Pull" in refusal and "--allow-older" in refusal
+    assert "Pull" in refusal and "--allow older:" in refusal
     assert "does not contain" in await team.deploy("stale", "--dry-run", full=full, branch="feature")
     assert "does not contain" in await team.deploy("stale", "--allow-older", full=full)
 

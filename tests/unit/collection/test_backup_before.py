@@ -261,7 +261,7 @@ async def test_an_older_cluster_and_other_clients_refuse_the_label(shop, host, m
     refusal = await deploy(shop, 2, code=1)
     assert "swarm.backup.before" in refusal and "level 5" in refusal
     words_of_0_6 = "label swarm.backup.before is not known; use one of swarm.backup.command"
-    monkeypatch.setattr(reviewing, "find_cluster_refusals", lambda *_: [words_of_0_6])
+    monkeypatch.setattr(reviewing, "ask_cluster", lambda *_: [words_of_0_6])
     refusal = await deploy(shop, 2, code=1)
     assert "level 5" in refusal and "upgrade" in refusal
 

@@ -158,7 +158,7 @@ async def test_a_stop_that_times_out_names_the_services_that_still_run(cli):
 
 async def test_a_stop_does_not_judge_the_rest_of_the_spec(cli, monkeypatch):
     await cli.deploy(1)
-    monkeypatch.setattr("swarm_cli.project.scaling.find_cluster_refusals", lambda *_: ["bad mount"])
+    monkeypatch.setattr("swarm_cli.project.scaling.ask_cluster", lambda *_: ["bad mount"])
     await cli("stop")
     assert "bad mount" in await cli("start", code=1)
 

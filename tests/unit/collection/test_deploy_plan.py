@@ -13,6 +13,7 @@ from swarm_client.deploy.progress import READY, WORKING, Status
 from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
 from swarm_client.deploy.state import Image, State
 from swarm_client.operations.availability import list_pinned_guests
+from tests.support.findings import refusals_of
 
 from .test_stack_volumes import translated, using
 
@@ -48,7 +49,7 @@ def on(host, *mounts):
 
 
 def hosts(plan):
-    assert plan.refusals == []
+    assert refusals_of(plan) == []
     return {short: read_fixed_host(change.spec) for short, change in plan.services.items()}
 
 
@@ -78,7 +79,7 @@ def test_services_that_share_something_of_a_host_run_where_it_is(before, after, 
 
 def test_a_service_that_needs_folders_of_two_hosts_is_refused():
     state = deployed({"a": on("host2", "/a"), "b": on("host3", "/b")})
-    [refusal] = planned({"a": using("/a"), "b": using("/b"), "c": using("/a", "/b")}, state).refusals
+    [refusal] = refusals_of(planned({"a": using("/a"), "b": using("/b"), "c": using("/a", "/b")}, state))
     assert re.search(r"/a .*s_a .*host2.* /b .*s_b .*host3", refusal)
 
 
@@ -90,7 +91,7 @@ def test_services_that_are_apart_already_keep_their_data_and_get_a_warning():
 def test_an_external_volume_must_exist_and_is_used_where_it_is():
     assert hosts(planned({"a": using("outside")}, having("outside", "host3"))) == {"a": "host3"}
     state = replace(EMPTY, volume_hosts={"outside": [{"Hostname": "host3", "Error": "the host is down"}]})
-    [refusal] = planned({"a": using("outside")}, state).refusals
+    [refusal] = refusals_of(planned({"a": using("outside")}, state))
     assert "`swarm docker volume create outside`" in refusal and "host3: the host is down" in refusal
 
 
@@ -109,7 +110,7 @@ def test_another_projects_network_is_shared_as_it_is(before, after, refusals, wa
     state = deployed({"a": {}}, networks={"default": {"name": "common", **before}})
     state.networks["common"]["Labels"] = {"com.docker.stack.namespace": "other"}
     plan = planned({"a": {}}, state, networks={"default": {"name": "common", **after}})
-    assert (plan.changes, len(plan.refusals), len(plan.warnings)) == ([], refusals, warnings)
+    assert (plan.changes, len(refusals_of(plan)), len(plan.warnings)) == ([], refusals, warnings)
 
 
 @pytest.mark.parametrize(
@@ -152,7 +153,7 @@ def test_an_alias_that_two_services_had_leaves_both():
 def test_a_data_folder_is_managed_with_any_number_of_replicas_and_needs_new_agents():
     services = {"a": using("./data", replicas=2)}
     assert planned(services).services["a"].spec["Labels"]["swarm.volumes"] == "shared"
-    refusal = planned(services, replace(EMPTY, level=3)).refusals[0]
+    refusal = refusals_of(planned(services, replace(EMPTY, level=3)))[0]
     assert "./data" in refusal and "level 4" in refusal
 
 

@@ -46,7 +46,7 @@ def spec(labels):
     ],
 )
 def test_a_guard_is_lost_where_an_address_is_served_without_it(before, after, lost):
-    assert guards.find_lost_guards(spec(before), spec(after)) == [f"swarm.http.{text}" for text in lost]
+    assert list(guards.find_lost_guards(spec(before), spec(after)).values()) == [f"swarm.http.{text}" for text in lost]
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
@@ -172,9 +172,7 @@ async def test_a_label_that_an_older_agent_does_not_know_is_refused_for_its_leve
     upgraded, project, command, monkeypatch
 ):
     monkeypatch.setattr(volumes, "read_feature_level", lambda _client: levels.V0_6)
-    monkeypatch.setattr(
-        reviewing, "find_cluster_refusals", lambda *_: ["label swarm.http.pass_preflight is not known here; use"]
-    )
+    monkeypatch.setattr(reviewing, "ask_cluster", lambda *_: ["label swarm.http.pass_preflight is not known here; use"])
     (project / "compose.yaml").write_text(GUARDED.replace("allow: 192.0.2.1", "pass_preflight: 'true'"))
     code, output = await command("--dry-run")
     assert code and "level 5" in output and "not known" not in output

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.deploy.checks.mounted_env import read_entries
+from swarm_client.deploy.checks.emptied import read_entries
 from swarm_client.deploy.data.project_folders import name_folder_volume
 from swarm_client.deploy.progress import FAILED, Status, Watch
 
@@ -26,7 +26,7 @@ async def test_a_variable_is_compared_after_a_rename(shop, team, service, key):
     team.enter("colleague")
     assert "swarm env import .env" in await refuse(shop, "deploy --prune")
     team.enter("colleague", "PW=hunter2")
-    assert "--allow-local" in await refuse(shop, "deploy --prune")
+    assert "--allow local:" in await refuse(shop, "deploy --prune")
     team.enter("colleague", "PW=hunter1")
     await shop("deploy --prune")
 
@@ -65,7 +65,7 @@ async def test_a_variable_counts_in_paths_and_in_any_key(shop, team, web):
     team.enter("admin", "N=2")
     await shop("deploy")
     team.enter("colleague", "N=1")
-    assert "--allow-local" in await refuse(shop)
+    assert "--allow local:" in await refuse(shop)
     team.commit(top, **web, image="web:2")
     team.enter("pipeline")
     assert "got N from" in await refuse(shop)
@@ -135,7 +135,7 @@ async def test_a_rotation_counts_although_its_deployment_has_failed(shop, team, 
         await shop("deploy", code=1)
     for _attempt in range(2):
         team.enter("colleague")
-        assert "--allow-local" in await refuse(shop)
+        assert "--allow local:" in await refuse(shop)
         team.enter("admin")
         await shop("deploy")
 
@@ -168,7 +168,7 @@ async def test_an_older_commit_is_allowed_only_for_the_named_services(shop, team
     line = f"--project-directory {folder.with_name('colleague')} deploy"
     await shop(f"{line} app --allow-older")
     refusal = await refuse(shop, line)
-    assert "newest commit" in refusal and "--allow-older" in refusal
+    assert "newest commit" in refusal and "--allow older:" in refusal
 
 
 async def test_uncommitted_changes_of_another_checkout_get_a_warning(shop, team):

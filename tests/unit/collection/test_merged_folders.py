@@ -30,6 +30,7 @@ from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.planning import make_plan
 from swarm_client.deploy.rollback import plan_rollback
 from swarm_client.deploy.state import FILES, Image, list_mounts
+from tests.support.findings import refusals_of
 from tests.support.folder_story import PATHS, STEPS, Story
 
 from .test_deploy_plan import EMPTY
@@ -91,10 +92,10 @@ class World:
 
     def deploy(self, sides=None, **options):
         chosen = {f"keep_{side}": [path for path in sides or () if sides[path] == side] for side in ("task", "project")}
-        if not (plan := self.plan(**chosen, **options)).refusals:
+        if not refusals_of(plan := self.plan(**chosen, **options)):
             self.apply(plan)
             assert self.shortfalls() == [] and self.plan().services == {}
-        return "\n".join(plan.refusals)
+        return "\n".join(refusals_of(plan))
 
     def shortfalls(self):
         wanted = merges.collect_wanted_versions(list(self.specs.values()))
@@ -112,7 +113,7 @@ class World:
         plan = plan_rollback(
             replace(self.state, volume_files=folder_reading.read_volume_files(self, self.state, ["s.www"])), kept
         )
-        assert plan.refusals == []
+        assert refusals_of(plan) == []
         self.apply(plan)
 
     def restart(self, name="s_web"):
@@ -241,9 +242,9 @@ def test_nothing_replaces_deployed_files_without_a_flag(world, mount, loss):
     shutil.rmtree(world.folder / "www" / ("theme" if loss == "submodule" else ""))
     if loss != "missing":
         (world.folder / "www" / ("theme" if loss == "submodule" else "")).mkdir()
-    assert "--allow-empty" in world.plan().refusals[0] and world.plan(allow_empty=True).refusals == []
+    assert "--allow missing:" in refusals_of(world.plan())[0] and refusals_of(world.plan(), allow_empty=True) == []
     world.specs = {}  # after `down`, only a volume has files that could be replaced
-    assert bool(world.plan().refusals) is (mount == "./www:/www")
+    assert bool(refusals_of(world.plan())) is (mount == "./www:/www")
 
 
 @pytest.mark.parametrize(("has_written", "kind"), [(False, "tmpfs"), (True, "volume")])
@@ -265,14 +266,14 @@ def test_a_command_stops_before_it_drops_writes_to_content(world):
     world.services = labelled(content="/www")
     world.deploy()
     world.written = ["/www/cache/a"]
-    assert world.plan().refusals == []
+    assert refusals_of(world.plan()) == []
     state = replace(world.state, written=folder_reading.read_written_files(world, world.state, {}))
-    assert "/www/cache/a" in writes.find_refusals(state, plan_restart(state, []))[0]
+    assert "/www/cache/a" in next(writes.check_writes(state, plan_restart(state, []))).fact
     world.edit("page", "2")
-    assert "`swarm.volumes.merged: /www`" in world.plan().refusals[0]
+    assert "`swarm.volumes.merged: /www`" in refusals_of(world.plan())[0]
     assert "/www/cache/a" in world.plan(drop_writes=True).warnings[-1]
     world.services = labelled(content="/www", scratch="/www/cache")
-    assert world.plan().refusals == []
+    assert refusals_of(world.plan()) == []
 
 
 @pytest.mark.parametrize("kind", ["merged", "data"])
@@ -282,7 +283,7 @@ def test_another_kind_takes_over_the_tasks_files_and_a_rollback_keeps_the_volume
     content, world.written = world.mount()["Source"], ["/www/upload"]
     world.services = {"first": {**WEB, "volumes": ["./www:/read:ro"]}, **labelled(**{kind: "/www"})}
     plan = world.plan()
-    assert plan.refusals == [] and plan.needs["first"] == {"web": "healthy"}
+    assert refusals_of(plan) == [] and plan.needs["first"] == {"web": "healthy"}
     world.apply(plan)
     assert read_mount_labels(world.mount())["swarm.volumes.folder"] == "/www"
     world.volume.mkdir(exist_ok=True)
@@ -305,8 +306,8 @@ def test_a_renamed_folder_does_not_begin_without_its_data(world):
     world.deploy()
     (world.folder / "www").rename(world.folder / "site")
     world.services = {"web": {**WEB, "volumes": ["./site:/www"]}}
-    assert "swarm volume export s.www - | swarm volume import --yes s.site -" in world.plan().refusals[0]
-    assert world.plan(allow_empty=True).refusals == []
+    assert "swarm volume export s.www - | swarm volume import --yes s.site -" in refusals_of(world.plan())[0]
+    assert refusals_of(world.plan(), allow_empty=True) == []
 
 
 def test_a_file_that_git_begins_to_ignore_stays_and_the_plan_names_the_others(world):
@@ -335,7 +336,7 @@ def test_a_mistyped_inner_folder_does_not_begin_without_its_data(world, typo):
     world.services = {"web": {**WEB, "volumes": ["./www:/www", "./www/up:/up"]}}
     world.deploy()
     world.services = {"web": {**WEB, "volumes": ["./www:/www", typo]}}
-    [refusal] = world.plan().refusals
+    [refusal] = refusals_of(world.plan())
     assert re.search(r"/up .*volume s\.www/up", refusal) and "export" not in refusal
 
 
@@ -352,7 +353,7 @@ def test_a_silent_host_holds_back_only_a_change_of_its_folder(world, monkeypatch
 
     world.deploy()
     monkeypatch.setattr(world, "get", silent)
-    assert world.plan().refusals == []
+    assert refusals_of(world.plan()) == []
     world.edit("page", "2")
-    refusal = world.plan().refusals[0]
+    refusal = refusals_of(world.plan())[0]
     assert "host1" in refusal and "`swarm volume recover" in refusal

@@ -134,9 +134,9 @@ async def test_only_its_owner_changes_a_value_of_dot_env(shop, team, web):
     team.enter("admin", "N=22")
     await shop("deploy")
     team.enter("colleague")
-    assert "--allow-empty" in await refuse(shop)
+    assert "--allow empty:" in await refuse(shop)
     team.enter("colleague", "N=2")
-    assert "--allow-local" in await refuse(shop)
+    assert "--allow local:" in await refuse(shop)
     team.enter("admin", "N=3")
     await shop("deploy")
 
@@ -168,7 +168,7 @@ async def test_an_ignored_file_that_differs_stops(shop, team, file, ours, theirs
     team.enter("admin", files={"key": "k", ".env": "A=1"} | ({file: ours} if ours else {}))
     await shop("deploy")
     team.enter("colleague", files={"key": "k", ".env": "A=1"} | ({file: theirs} if theirs else {}))
-    assert "--allow-" in await refuse(shop)
+    assert "--allow " in await refuse(shop)
 
 
 @pytest.mark.parametrize("way", ["environment", "written .env", "stored"])

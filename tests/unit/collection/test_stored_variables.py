@@ -133,7 +133,7 @@ async def test_a_colleague_without_dot_env_empties_nothing_where_nothing_is_stor
     spec = shop.spec()
     (shop.folder / ".env").unlink()
     told = (await shop("deploy", code=1)).partition("error:")[2]
-    assert "--allow-empty" in told and ("PW" in told or "PASSWORD" in told) and "hunter" not in told
+    assert "--allow empty:" in told and ("PW" in told or "PASSWORD" in told) and "hunter" not in told
     assert shop.spec() == spec
     await shop("deploy --allow-empty")
     assert shop.spec() != spec and "no changes" in await shop("deploy")

@@ -30,13 +30,17 @@ class ImageRefused(Forbidden):
     kind = "image"
 
     def __init__(self, context: KeyedContext, reference: str, reason: str, advice: str = "") -> None:
+        self._grant = "" if advice else f"image={repository(reference)[:300]}"
         advice = advice or (
             f"Check the name and the registry login. An administrator can allow the cluster's copy with "
-            f"--allow image={repository(reference)[:300]}"
+            f"--allow {self._grant}"
         )
         super().__init__(
             f"the access key {context.key.name} cannot use image {reference[:300]}: {reason.rstrip('.')}. {advice}"
         )
+
+    def answer(self) -> dict[str, str]:
+        return {**super().answer(), "grant": self._grant}
 
 
 def _login(context: KeyedContext) -> dict[str, str]:

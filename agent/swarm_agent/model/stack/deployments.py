@@ -91,6 +91,7 @@ class Deployment(Stored, frozen=True):
     backups: list[DeploymentBackup] = []  # from level 5 on
     inputs: DeploymentInputs | None = None  # from level 6 on
     evidence: dict[str, str] = {}  # by service: what its check of answers has seen; from level 6 on
+    allowed: dict[str, str] = {}  # the fact of each waived finding, by KIND:SUBJECT; from level 7 on
 
 
 class KeptBlob(Object, frozen=True):
@@ -99,6 +100,7 @@ class KeptBlob(Object, frozen=True):
     kind: str
     id: str
     name: str
+    equal_id: str = ""  # only in answers: the version with the same content that the service uses now
 
 
 class KeptService(Stored, frozen=True):
@@ -128,10 +130,12 @@ class Beginning(Object, frozen=True):
     source: ProjectSource | None = None  # None: that of the restored entry, or else of the entry before
     lineage: CommitLineage | None = None
     inputs: DeploymentInputs | None = None  # None: those of the restored entry
+    allowed: dict[str, str] = {}
 
 
 class Ending(Object, frozen=True):
     result: DeploymentResult = DeploymentResult.FAILED
+    allowed: dict[str, str] = {}  # a plan after the builds may have more findings
 
 
 class Revival(Object, frozen=True):

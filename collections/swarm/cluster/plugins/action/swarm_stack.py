@@ -27,7 +27,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.stand_ins import is_env_name
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.translation import translate_project
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import NEEDS_ALL
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.build_platform import set_platform
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder import (
     LocalBuilder,
@@ -196,7 +195,7 @@ class ActionModule(Declaring):
                         contexts[digest] = self._sent(digest, folder)
                 self._fixup_perms2([folder, *filter(None, contexts.values())])
                 result = super().execute(_unlogged({**options, "contexts": contexts}), task_vars)
-                if NEEDS_ALL in result.get("msg", "") and not is_whole:
+                if result.get("needs_all_layers") and not is_whole:
                     result, is_whole = {"missing_contexts": list(contexts)}, True
             return result
         except ClientError as error:

@@ -33,6 +33,7 @@ class Declaration(Access):
         self.before = {}
         self.after = {}
         self.warnings = []
+        self.always = {}  # return values that a failure has too
 
     def note(self, action, before=None, after=None):
         """Record a change. In check mode, record the change that would be made."""
@@ -106,11 +107,13 @@ def run_and_exit(module, declaration, work):
             msg=str(error),
             actions=declaration.actions,
             diff={"before": declaration.before, "after": declaration.after},
+            **declaration.always,
         )
     _warn(module, declaration)
     module.exit_json(
         changed=bool(declaration.actions),
         actions=declaration.actions,
         diff={"before": declaration.before, "after": declaration.after},
+        **declaration.always,
         **result,
     )

@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import Decla
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli_version import pin_api_version
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hide_diff_values
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
@@ -24,7 +24,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
     MERGED,
     format_folder,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import LOCAL, Desired, Options
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import (
+    LOCAL,
+    Desired,
+    assemble_options,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import open_host_socket
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.images import (
     BUILD_ENVIRONMENT,
@@ -44,13 +48,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     shown_stored,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.repositories import limit_origin
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     VariablesChanged,
     decode_option,
     encode_option,
     read_variables,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent
 
 BUILD_LINES = 30
 _REPEATS = {
@@ -123,29 +127,21 @@ class Stack(Declaration):
         self._desired = Desired(params["name"], stack_file=stack_file, **files)
         try:
             self._desired = select_services(self._desired, params["services"] or (), params["no_deps"], params["prune"])
-        except ClientError as error:
+            self._consent = Consent.from_options(params)
+        except (ClientError, ValueError) as error:
             module.fail_json(msg=str(error))
-        self._options = Options(
+        self._options = assemble_options(
+            params,
+            self._desired,
+            params["origin"] or {},
             builder=params["builder"] or "",
             prune=params["prune"] or self._is_absent,
             versioned=params["versioned"] or not stack_file,
-            resolve_image=params["resolve_image"],
-            wait=params["wait"],
-            timeout=params["wait_timeout"],
             local_platform=lambda: params["controller_platform"] or "",
             lenient=self.check,
-            take_over=params["take_over"],
-            allow_empty=params["allow_empty"] or stack_file,
-            allow_older=params["allow_older"],
-            allow_local=params["allow_local"],
-            allow_database_change=params["allow_database_change"],
-            drop_writes=params["drop_writes"],
-            keep_task=params["keep_task"],
-            keep_project=params["keep_project"],
             logins=params,
-            origin=limit_origin(params["origin"] or {}, self._desired.named),
         )
-        self._deployment = Deployment(self.client, self._desired, self._options)
+        self._deployment = Deployment(self.client, self._desired, self._options, self._consent)
 
     def run(self) -> None:
         """Deploy or remove, or in check mode only plan."""
@@ -154,7 +150,7 @@ class Stack(Declaration):
                 with contextlib.suppress(*((ClientError,) if self.check else ())):  # earlier tasks may add the host
                     host = open_host_socket(self.client, self.params["socket"], self._options.builder)
                     self._options = replace(self._options, builder_socket=stack.enter_context(host))
-                    self._deployment = Deployment(self.client, self._desired, self._options)
+                    self._deployment = Deployment(self.client, self._desired, self._options, self._consent)
             self._run()
 
     def _run(self) -> None:
@@ -168,8 +164,13 @@ class Stack(Declaration):
                 self._deployment.run(self)
         except VariablesChanged as error:
             self.module.fail_json(msg=str(error), variables_changed=True)
+        except ClientError as error:
+            if error.kind == Kind.NEEDS_ALL_LAYERS:
+                self.always["needs_all_layers"] = True
+            raise
         finally:
-            self.warnings += [*outcome.warnings, *(outcome.plan.notes if outcome.done else ())]
+            self.always["findings"] = [it.to_dict() for it in outcome.findings]
+            self.warnings += [*outcome.warnings, *(outcome.plan.list_notes() if outcome.done else ())]
             for change in outcome.done:
                 action, before, after = action_of(change)
                 if not isinstance(change, changes.DeclareService):  # the plan has hidden those

@@ -123,46 +123,47 @@ options:
     type: bool
     default: false
     version_added: 0.7.0
+  allow:
+    description:
+      - The findings that must not stop the deployment, each as C(KIND:SUBJECT), such as V(empty:BANNER). A refusal
+        prints these words.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.9.0
   take_over:
     description:
-      - With O(mode=compose), a stack remembers its git repository and the project's folder in it, and refuses files
-        from anywhere else. V(true) deploys them, and gives them the stack's data.
-      - It also gives the stack a volume that another stack has left, or a path that another stack writes to.
+      - Whether to allow all findings of the kinds C(project), C(volume), C(alias) and C(path). Prefer O(allow).
     type: bool
     default: false
     version_added: 0.7.0
   allow_empty:
     description:
-      - With O(mode=compose), whether empty variables, empty files, or files that git has not fetched may replace
-        deployed ones.
-      - It also allows omitting a compose file or a variable that the running deployment had.
+      - Whether to allow all findings of the kinds C(empty), C(missing) and C(new-volume). Prefer O(allow).
     type: bool
     default: false
     version_added: 0.7.0
   allow_older:
     description:
-      - With O(mode=compose), whether to deploy a git commit whose history lacks the currently deployed commit.
+      - Whether to allow all findings of the kind C(older). Prefer O(allow).
     type: bool
     default: false
     version_added: 0.7.0
   allow_local:
     description:
-      - With O(mode=compose), whether values and files that are not in git, such as those of C(.env), may replace the
-        ones that another machine has deployed.
+      - Whether to allow all findings of the kind C(local). Prefer O(allow).
     type: bool
     default: false
     version_added: 0.8.0
   allow_database_change:
     description:
-      - With O(mode=compose), whether a PostgreSQL service that has data may start with an empty database, or on the
-        data of another major version.
+      - Whether to allow all findings of the kind C(database). Prefer O(allow).
     type: bool
     default: false
     version_added: 0.8.0
   drop_writes:
     description:
-      - Whether tasks may be replaced or removed although they have written files to their own copies of a project's
-        folder. Those files are then lost.
+      - Whether to allow all findings of the kind C(writes). Prefer O(allow).
     type: bool
     default: false
     version_added: 0.7.0
@@ -268,6 +269,14 @@ EXAMPLES = r"""
 """
 
 RETURN = r"""
+findings:
+  description: What the checks have found, also if the module fails. C(allowed) is true for a finding that was waived.
+  type: list
+  elements: dict
+  returned: if a plan was made
+  version_added: 0.9.0
+  sample:
+    - {kind: empty, subject: BANNER, severity: consent, fact: BANNER is empty, remedy: Set it., allowed: true}
 services:
   description:
     - The services and their task counts, if the module waited.
@@ -374,6 +383,7 @@ def main():
             "builder": {"type": "str"},
             "platform": {"type": "str"},
             "no_build": {"type": "bool", "default": False},
+            "allow": {"type": "list", "elements": "str", "default": []},
             "take_over": {"type": "bool", "default": False},
             "allow_empty": {"type": "bool", "default": False},
             "allow_older": {"type": "bool", "default": False},

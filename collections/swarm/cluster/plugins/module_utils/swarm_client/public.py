@@ -7,7 +7,7 @@ import logging
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from .api.errors import ApiError, ClientError
@@ -15,12 +15,13 @@ from .compose.finding import Recall, complete_request, find_working_folder
 from .compose.nodes import Findings
 from .compose.request import Request
 from .deploy.changes import Plan
-from .deploy.desired import Options
+from .deploy.desired import assemble_options
 from .deploy.progress import Status
 from .deploy.run import Deployment, Outcome
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_project_with_variables, prepare_project
+from .rules.findings import Consent
 from .rules.remedies import advise_commands
 from .transport import manager
 from .transport.target import find_target
@@ -37,6 +38,7 @@ class Result:
     changed: bool
     urls: tuple[str, ...]
     warnings: tuple[str, ...]
+    findings: tuple[dict[str, object], ...] = field(default=(), compare=False)
 
 
 @contextlib.contextmanager
@@ -72,6 +74,7 @@ class Cluster:
         prune: bool = False,
         dry_run: bool = False,
         timeout: int = 300,
+        allow: Sequence[str] = (),
         allow_empty: bool = False,
         allow_older: bool = False,
         allow_local: bool = False,
@@ -82,13 +85,18 @@ class Cluster:
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
         _check_texts(folder=_convert_path(folder), name=name)
-        _check_options(timeout, prune=prune, dry_run=dry_run, allow_database_change=allow_database_change)
-        _check_options(timeout, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
+        switches = {"prune": prune, "dry_run": dry_run, "allow_database_change": allow_database_change}
+        switches |= {"allow_empty": allow_empty, "allow_older": allow_older, "allow_local": allow_local}
+        _check_options(timeout, **switches)
+        if not isinstance(allow, (list, tuple)) or not all(isinstance(it, str) for it in allow):
+            raise ClientError("allow must be a list of strings")
+        given = {**switches, "timeout": timeout, "allow": allow}
         start = os.path.normpath(os.path.join(find_working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
         frontend = _Log(self._manager)
         try:
             with advise_commands(), contextlib.closing(frontend.building) as building:
+                consent = Consent.from_options(given)
                 request = _make_request(start, files, name, variables or {})
                 project = load_project_with_variables(
                     lambda: client, partial(_find_files, request, start, findings), findings
@@ -96,10 +104,8 @@ class Cluster:
                 desired, origin = prepare_project(client, project, building)
                 _refuse_unused(variables or {}, project.request)
                 frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *format_origin(origin)]))
-                options = Options(prune=prune, timeout=timeout, origin=origin, logins={"with_registry_auth": True})
-                options = replace(options, allow_empty=allow_empty, allow_older=allow_older, allow_local=allow_local)
-                options = replace(options, allow_database_change=allow_database_change)
-                deployment = Deployment(client, desired, building.start(desired, options))
+                options = assemble_options(given, desired, origin)
+                deployment = Deployment(client, desired, building.start(desired, options), consent)
                 outcome = deployment.outcome
                 if dry_run:
                     frontend.show_plan(deployment.preview())
@@ -109,13 +115,17 @@ class Cluster:
             raise ClientError(str(error)) from None
         except ApiError as error:
             raise ClientError(error.text) from error
+        except ClientError as error:
+            error.findings = tuple(it.to_dict() for it in outcome.findings)
+            raise
         finally:
             problems = [f"{route['url']}: {text}" for route in outcome.urls for text in route["problems"]]
             warnings = tuple(dict.fromkeys([*findings.warnings, *outcome.warnings, *problems]))
             for text in warnings:
                 log.warning("%s", text)
         changed = bool(outcome.plan.changes if dry_run else outcome.done)
-        return Result(desired.name, changed, tuple(route["url"] for route in outcome.urls), warnings)
+        urls = tuple(route["url"] for route in outcome.urls)
+        return Result(desired.name, changed, urls, warnings, tuple(it.to_dict() for it in outcome.findings))
 
 
 def _convert_path(path: object) -> object:

@@ -6,6 +6,8 @@ import http.client
 import json
 import re
 
+from ..rules.grants import read_advised_grant
+
 
 class Kind:
     """The refusals that a client handles. The agent names some in its response. This is no StrEnum, because some
@@ -49,6 +51,8 @@ class ClientError(Exception):
 
     status = 0
     no_cluster = False
+    grant = ""  # what an access key lacks
+    findings: tuple[dict[str, object], ...] = ()  # of a deployment through the Python API
 
     def __init__(self, cause: str, call: str = "", remedy: str = "", kind: str = "") -> None:
         self.cause, self.call, self.remedy, self.kind = cause, call, remedy, kind
@@ -105,7 +109,9 @@ def parse_refusal(call: str, status: int, data: bytes) -> ApiError:
         value = data.decode("utf-8", "replace").strip()
     body = value if isinstance(value, dict) else {"message": value}
     cause = body.get("cause") or body.get("message") or http.client.responses.get(status, "no reason given")
-    return ApiError(call, status, str(cause), body.get("kind", ""), body.get("remedy", ""))
+    error = ApiError(call, status, str(cause), body.get("kind", ""), body.get("remedy", ""))
+    error.grant = body["grant"] if "grant" in body else read_advised_grant(error.reason)
+    return error
 
 
 def strip_grpc_code(message: str) -> str:

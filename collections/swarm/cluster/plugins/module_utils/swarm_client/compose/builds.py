@@ -39,7 +39,7 @@ class Build:
     local: Node | None = field(default=None, compare=False)
     environment: dict[str, str] = field(default_factory=dict, repr=False)
     needs: tuple[str, ...] = ()  # the images that it starts from or copies from
-    placeholders: tuple[str, ...] = ()  # says what git has not fetched of its context
+    placeholders: tuple[tuple[str, str], ...] = ()  # the paths of its context that git has not fetched, with messages
 
 
 def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
@@ -48,21 +48,20 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
     environment: dict[str, str] = {}
     arguments = [*_list_arguments(build, objects), *_translate_secrets(build, objects, environment)]
     arguments += [f"--platform={service.get('platform')}"] if service["platform"] else []
-    context, content, unfetched = None, "", list[str]()
+    context, content, unfetched = None, "", dict[str, str]()
     if is_url(build.get("context")):
         arguments += [f"--file={build.get('dockerfile', 'Dockerfile')}", "--", build.get("context")]
     else:
         try:
             start = objects.project.request.folder
-            unfetched = list(
-                describe_placeholders(build.get("context"), (), start)
-            )  # it may explain a missing Dockerfile
+            unfetched = dict(describe_placeholders(build.get("context"), (), start))  # may explain a missing Dockerfile
             context = replace(_read_context(build), mask=find_mask(start))
-            unfetched = list(describe_placeholders(context.folder, context.paths, start))
+            unfetched = dict(describe_placeholders(context.folder, context.paths, start))
             key = repr(context)
             content = digests[key] = digests.get(key) or context.compute_digest()
         except OSError as error:
-            raise build.make_error("; ".join([f"cannot read {error.filename}: {error.strerror}", *unfetched])) from None
+            causes = [f"cannot read {error.filename}: {error.strerror}", *unfetched.values()]
+            raise build.make_error("; ".join(causes)) from None
         except re.error as error:
             raise build.make_error(f".dockerignore has an invalid pattern: {error}") from None
         arguments += [f"--file={context.dockerfile}", "-"]
@@ -70,7 +69,7 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
     digest = hashlib.sha256(json.dumps([content, arguments]).encode()).hexdigest()[:16]
     local = build["secrets"] or build["ssh"] or None
     return Build(
-        digest, arguments, context, local, environment, _list_base_images(context, arguments), tuple(unfetched)
+        digest, arguments, context, local, environment, _list_base_images(context, arguments), tuple(unfetched.items())
     )
 
 

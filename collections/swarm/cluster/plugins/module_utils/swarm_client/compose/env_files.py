@@ -46,7 +46,7 @@ class EnvFiles:
         self.handed: set[str] = set()
         """The stored variables that a service has got."""
         self.notes: list[str] = []
-        self.replaced: dict[str, list[str]] = {}
+        self.replaced: dict[str, dict[str, str]] = {}
         """By service: a message for each missing file whose variables have been imported."""
         self.origins: dict[str, EnvOrigins] = {}  # by service
         self.named = set(map(self._name_file, entries))
@@ -70,12 +70,12 @@ class EnvFiles:
             found[file] += [name for name in homeless if takes_other_files or not stored[name].files]
         return found
 
-    def read(self, name: str, service: Node, variables: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
+    def read(self, name: str, service: Node, variables: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the variables of a service's files, and a message for each file that may lack some.
 
         Raises ComposeError."""
         found: dict[str, str] = {}
-        blanks = []
+        blanks = {}
         notes: dict[str, str] = {}  # by variable, about the last file that gives it
         origins = self.origins[name] = EnvOrigins()
         for entry in service["env_file"]:
@@ -84,11 +84,13 @@ class EnvFiles:
             file, members = self._request.shorten_path(entry.get("path")), self._members.get(self._name_file(entry), [])
             data = self._read_content(entry, members)
             if not members and not (data or b"").strip():
-                blanks.append(entry.locate_message(f"{file} is {'missing' if data is None else 'empty'}"))
+                blanks[self._name_file(entry)] = entry.locate_message(
+                    f"{file} is {'missing' if data is None else 'empty'}"
+                )
             elif data is None and any(self._request.stored[it].files for it in members):
-                self.replaced.setdefault(name, []).append(entry.locate_message(f"{file} is missing"))
+                self.replaced.setdefault(name, {})[self._name_file(entry)] = entry.locate_message(f"{file} is missing")
             elif data is None:
-                blanks.append(entry.locate_message(f"{file} is missing and has never been imported"))
+                blanks[self._name_file(entry)] = entry.locate_message(f"{file} is missing and has never been imported")
             if self._request.stack_file or entry["format"]:
                 own, references = parse_raw_env_file(data or b"", file, variables), {}
             else:

@@ -16,6 +16,7 @@ from ..deploy.data.project_folders import CONTENT, DATA, MERGED, OWNER, PATH, fo
 from ..deploy.desired import Gap, ProjectFolder
 from ..deploy.state import FILES, NO_FILES
 from ..resources.blobs import LARGEST
+from ..rules.markers import DESKTOP_FILES
 from .build_context import find_mask
 from .content import CannotTravel, Content, MergedFiles, TooLarge
 from .folder_files import GitFailed, Selection, find_sparse_omission, list_files
@@ -133,7 +134,7 @@ class LocalPaths:
         ]
         if folder.kind != DATA and (absent := find_sparse_omission(folder.source)):
             text = f"the sparse checkout lacks {format_folder(os.path.relpath(absent, self._request.folder))}"
-            self._add_gap(item, service, target, text, is_odd=True)
+            self._add_gap(item, service, target, folder.path, text, is_odd=True)
         stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if folder.has_volume:
             return [self._make_volume_mount(folder, target, item, service), *nested], []
@@ -230,15 +231,18 @@ class LocalPaths:
     def _note_emptiness(self, item: Node, service: Node, target: str, folder: Folder) -> None:
         is_missing = not os.path.isdir(folder.source)
         text = f"{format_folder(folder.path)} {'is missing' if is_missing else 'has no files to send'} on this machine"
-        self._add_gap(item, service, target, text, is_odd=is_missing and not folder.has_volume)
+        self._add_gap(item, service, target, folder.path, text, is_odd=is_missing and not folder.has_volume)
 
     def _note_gaps(self, item: Node, service: Node, folder: str, *paths: str, target: str = "") -> None:
-        for text in describe_placeholders(folder, paths, self._request.folder):
-            self._add_gap(item, service, target or item.get("target"), text, is_odd=True)
+        for path, text in describe_placeholders(folder, paths, self._request.folder):
+            self._add_gap(item, service, target or item.get("target"), path, text, is_odd=True)
 
-    def _add_gap(self, item: Node, service: Node, target: str, text: str, is_odd: bool) -> None:
+    def _add_gap(self, item: Node, service: Node, target: str, path: str, text: str, is_odd: bool) -> None:
         short = to_cluster_name(service.key.removeprefix("services."))
-        self.gaps.append(Gap(service=short, target=target, place=item.locate_message(""), text=text, is_odd=is_odd))
+        place = item.locate_message("")
+        self.gaps.append(
+            Gap(service=short, target=target, path=format_folder(path), place=place, text=text, is_odd=is_odd)
+        )
 
     def _add_config(self, item: Node, path: str, target: str) -> Entry:
         config = self._objects.add_file(
@@ -259,7 +263,7 @@ def _list_config_files(root: str, skipped: list[str]) -> list[str] | None:
     size = 0
     for count, (folder, folders, names) in enumerate(os.walk(root, onerror=raise_read_error, followlinks=True)):
         folders[:] = sorted(it for it in folders if os.path.relpath(os.path.join(folder, it), root) not in skipped)
-        for path in (os.path.join(folder, name) for name in sorted(names)):
+        for path in (os.path.join(folder, name) for name in sorted(names) if name not in DESKTOP_FILES):
             if not os.path.isfile(path) or os.path.getsize(path) > LARGEST["config"]:
                 return None
             paths.append(os.path.relpath(path, root))

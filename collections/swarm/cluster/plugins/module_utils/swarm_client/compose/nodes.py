@@ -127,7 +127,8 @@ class Findings:
     services: set[str] = field(default_factory=set)
     blanks: list[Blank] = field(default_factory=list, repr=False)
     chosen_paths: list[Node] = field(default_factory=list, repr=False)  # the paths that have variables
-    lacks_variable: bool = False  # a warning or an error is about a variable that is not set
+    lacks_variable: bool = False  # a warning is about a variable that is not set
+    needs_variable: bool = False  # so is an error
     _facts: dict[tuple[str, str], _Fact] = field(default_factory=dict)
 
     def warn(self, node: Node, message: str, fact: str = "") -> None:

@@ -12,10 +12,10 @@ _POINTER = b"version https://git-lfs.github.com/spec/"
 _POINTER_SIZES = range(120, 150)  # bytes: that line, a hash and a size
 
 
-def describe_placeholders(folder: str, paths: Sequence[str], start: str) -> Iterator[str]:
+def describe_placeholders(folder: str, paths: Sequence[str], start: str) -> Iterator[tuple[str, str]]:
     """Describe the empty submodules and the first Git LFS pointer among a folder and these paths in it.
 
-    The messages have paths relative to `start`. Raises OSError."""
+    Each message comes with its path, relative to `start`. Raises OSError."""
     submodules_of = functools.cache(_list_submodules)
     pointers = []
     for path in (".", *paths):
@@ -23,13 +23,13 @@ def describe_placeholders(folder: str, paths: Sequence[str], start: str) -> Iter
         status = os.stat(full) if path == "." else os.lstat(full)
         if stat.S_ISDIR(status.st_mode) and _is_empty_submodule(full, submodules_of):
             name = os.path.relpath(full, start)
-            yield f"{name} is a submodule that is not fetched. Run `git submodule update --init --recursive`"
+            yield name, f"{name} is a submodule that is not fetched. Run `git submodule update --init --recursive`"
         elif (
             stat.S_ISREG(status.st_mode) and status.st_size in _POINTER_SIZES and _read_file(full).startswith(_POINTER)
         ):
             pointers.append(os.path.relpath(full, start))
     if pointers:
-        yield f"{pointers[0]} is a Git LFS pointer, not the real file. Run `git lfs pull`"
+        yield pointers[0], f"{pointers[0]} is a Git LFS pointer, not the real file. Run `git lfs pull`"
 
 
 def _is_empty_submodule(folder: str, submodules_of: Callable[[str], set[str]]) -> bool:

@@ -39,10 +39,10 @@ class Project:
     findings: Findings
     compose_files: Sequence[str] = ()  # with those of `include` and `extends`
     env_files: Sequence[str] = ()  # with the label files
-    blank_env_files: Mapping[str, list[str]] = field(default_factory=dict)  # by service: a message for each
+    blank_env_files: Mapping[str, dict[str, str]] = field(default_factory=dict)  # by service: a message for each
     replaced_name: str | None = None  # the value that NAME_VARIABLE had, if that is not the project's name
     notes: Sequence[str] = ()  # about its variables
-    replaced_env_files: Mapping[str, list[str]] = field(default_factory=dict)  # missing, but imported
+    replaced_env_files: Mapping[str, dict[str, str]] = field(default_factory=dict)  # missing, but imported
     env_origins: Mapping[str, EnvOrigins] = field(default_factory=dict)  # by service
     stand_ins: Mapping[str, StandIn] = field(default_factory=dict)  # by absolute path
 
@@ -76,7 +76,7 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
     findings.stop_if_refused()
     _warn_of_unknown_profiles(document["services"], request.profiles, findings)
     services, inactive = {}, []
-    blanks: dict[str, list[str]] = {}
+    blanks: dict[str, dict[str, str]] = {}
     files = EnvFiles(document["services"], request, findings)
     for key, service in document["services"].items():
         profiles = service.get("profiles")

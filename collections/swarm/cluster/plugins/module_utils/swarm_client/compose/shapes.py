@@ -126,7 +126,7 @@ class Checker:
             text = substitute_variables(node.value, self.variables, warn_of_unset_variable)
             self.findings.blanks += find_blanks(node.value, self.variables, node.locate_message(""))
         except ValueError as error:
-            self.findings.lacks_variable |= isinstance(error, MissingVariable)
+            self.findings.needs_variable |= isinstance(error, MissingVariable)
             self.findings.refuse(node, str(error))
             return node.replace_value(None)
         base = self.folder if self._is_from_pwd(node.value, text) else ""

@@ -106,15 +106,15 @@ def describe_differences(request: Request) -> list[str]:
     )
 
 
-def describe_emptied_values(request: Request) -> list[str]:
+def describe_emptied_values(request: Request) -> dict[str, str]:
     """Return a message for each stored value that an empty value overrides.
 
     A pipeline gives an empty value for a secret that it lacks."""
-    return [
-        f"{name} is empty in {next(iter(values))}, which overrides its value in {CLUSTER}"
+    return {
+        name: f"{name} is empty in {next(iter(values))}, which overrides its value in {CLUSTER}"
         for name, values in _collect_sources(request).items()
         if values.get(CLUSTER, "").strip() and not request.variables[name].strip()
-    ]
+    }
 
 
 def describe_unused_variables(request: Request, handed: set[str]) -> list[str]:

@@ -103,10 +103,6 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
 
 
 def _collect_variable_facts(project: Project) -> VariableFacts:
-    unset = {
-        to_cluster_name(name): [key for key, node in service["environment"].items() if node.value is None]
-        for name, service in project.document["services"].items()
-    }
     uses = None if project.request.stack_file else Uses(project)
     return VariableFacts(
         has_stored=bool(project.request.stored),
@@ -120,7 +116,6 @@ def _collect_variable_facts(project: Project) -> VariableFacts:
         },
         emptied=stored.describe_emptied_values(project.request),
         blanks=project.findings.blanks,
-        unset=unset,
         uses=uses.all if uses else [],
         mounted_folders=uses.folders if uses else {},
         env_files={to_cluster_name(name): origins.files for name, origins in project.env_origins.items()},
@@ -191,7 +186,7 @@ def _make_recipes(built: dict[str, Build], local: LocalPaths, project: Project) 
                 build.digest, Recipe(arguments=build.arguments, tags=[], always=False, bases=bases, folder="")
             )
             entry["tags"] = list(dict.fromkeys([*entry["tags"], *names]))
-            entry["placeholders"] = list(build.placeholders)
+            entry["placeholders"] = dict(build.placeholders)
             entry["always"] = entry["always"] or service.get("pull_policy") == "build"
     for path, (digest, _content) in local.images.items():
         found[digest] = Recipe(arguments=[], tags=[], always=False, bases=[], folder=path)

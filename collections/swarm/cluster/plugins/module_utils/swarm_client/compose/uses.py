@@ -23,7 +23,7 @@ from .request import CLUSTER, DOT_ENV, SHELL, Request
 
 _ALWAYS_THERE = (NAME_VARIABLE, "PWD")
 _READ_BY_LOADER = re.compile(r"include\b.*|services\.(?P<service>.+)\.(env_file|label_file|extends)\b.*")
-_LITTER = re.compile(r"/(__pycache__/|\.DS_Store$|\.git/)")
+_LITTER = re.compile(r"/(__pycache__/|\.git/)")
 
 
 def find_source(name: str, request: Request) -> str:
@@ -50,7 +50,7 @@ class Uses:
         self._overrides = {self._request.shorten_path(path): path for path in further if isinstance(path, str)}
         for path in self._overrides.values():
             self.sources[inputs.name_file(os.path.relpath(path, self._request.folder))] = path
-        self._defaults = {blank["name"]: blank["default"] for blank in project.findings.blanks}
+        self._defaults = {blank["name"]: blank["default"] or "" for blank in project.findings.blanks}
         for name, service in project.document["services"].items():
             self._add_service(to_cluster_name(name), service)
             self._add_environment(name, service)
@@ -65,7 +65,12 @@ class Uses:
 
     def _add_use(self, name: str, source: str, service: str, part: str, value: str = "") -> None:
         self.sources[name] = source
-        self.all.append(Use(name=name, service=service, part=part, value=value))
+        file = os.path.relpath(source, self._request.folder) if os.path.isabs(source) else ""
+        if source == inputs.NOWHERE and all(
+            name not in it for key, it in self._request.layers.items() if key != DOT_ENV
+        ):
+            file = DOT_ENV
+        self.all.append(Use(name=name, service=service, part=part, value=value, file=file))
 
     def _add_variable(self, name: str, service: str, part: str, text: str = "") -> None:
         """Add a variable, with its value only if the part's text has that anyway."""
@@ -148,7 +153,13 @@ class Uses:
             entry, part = origins.entries.get(name), f"variable {name}"
             if entry is None:
                 self._add_node(node, short, part)
-            elif entry.references and not entry.is_stored:
+                continue
+            for blank in self._project.findings.blanks:
+                if blank["entry"] == name and blank["name"] not in entry.references and not entry.is_stored:
+                    # A $NAME without braces may be the rest of a password, so the history does not get it.
+                    self.all.append(Use(name=blank["name"], service=short, part=part, value=""))
+            if entry.references and not entry.is_stored:
+                self.sources[inputs.name_entry(name, entry.file)] = paths[entry.file]
                 for reference in entry.references:
                     self._add_variable(reference, short, part, node.value)
             elif not name.startswith("COMPOSE_"):

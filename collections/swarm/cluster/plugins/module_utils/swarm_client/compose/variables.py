@@ -6,7 +6,7 @@ import re
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
 
-from ..deploy.desired import VALUE_EDGE, Blank
+from ..deploy.desired import Blank
 from .nodes import ComposeError, Findings
 from .yaml_text import DEEPEST, MOST_CHARACTERS, decode_text
 
@@ -15,7 +15,6 @@ _VARIABLE = re.compile(
     r"\{(?:(?P<braced>[_a-zA-Z][_a-zA-Z0-9]*)(?:\}|(?P<operator>:?[-?+])(?=[^}]*\})))?)"
 )
 _REFERENCE = re.compile(r"\$(?:\$|(\w+)|\{(\w+)(?:(:?-)([^${}]*))?\})", re.ASCII)
-_MOST_BLANKS, _AROUND_BLANKS = 20, 200  # in one value; characters
 _ENTRY = re.compile(r"(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*(?:(?P<sign>[=:])[^\S\n]*|(?=\n|\Z))")
 _SKIPPED = re.compile(r"(?:\s+|#.*)*")
 _QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*){quote}", re.DOTALL) for quote in "'\""}
@@ -76,35 +75,22 @@ def find_references(text: str) -> set[str]:
     return {match["named"] or match["braced"] for match in _VARIABLE.finditer(text)} - {None}
 
 
-def find_blanks(text: str, variables: Mapping[str, str], place: str) -> list[Blank]:
-    """Return the places in a text where a variable is empty or unset. The text's variables must be valid."""
+def find_blanks(text: str, variables: Mapping[str, str], place: str, entry: str = "") -> list[Blank]:
+    """Return the references in a text whose variable is empty or unset. The text's variables must be valid."""
+    found: dict[str, Blank] = {}
 
     def mark_reference(reference: re.Match[str]) -> str:
         name = reference[1] or reference[2]
-        if not name or not name.isidentifier():
+        if not name or not name.isidentifier() or variables.get(name):
             return reference[0]
-        if variables.get(name):
-            return f"{VALUE_EDGE}{reference[0]}{VALUE_EDGE}"
-        default = "" if reference[3] == "-" and name in variables else reference[4] or ""
-        return f"\0{name}={default}\0"
+        default = "" if reference[3] == "-" and name in variables else reference[4]
+        mark = f"{name}={default}"
+        found[mark] = Blank(place=place, name=name, default=default, entry=entry)
+        return f"\0{mark}\0"
 
-    template = _REFERENCE.sub(mark_reference, text)
-    pieces = substitute_variables(template, variables, lambda _name: None).split("\0") if template != text else []
-    texts = pieces[::2]
-    marks = [(index, *mark.partition("=")[::2]) for index, mark in enumerate(pieces[1::2], 1)]
-    defaults = ["", *(f"{VALUE_EDGE}{default}{VALUE_EDGE}" for _index, _name, default in marks)]
-    filled = [default + text for default, text in zip(defaults, texts, strict=False)]
-    marks.sort(key=lambda mark: bool(mark[2]))  # those without a default matter more
-    return [
-        Blank(
-            place=place,
-            name=name,
-            default=default,
-            before="".join(filled[:index])[-_AROUND_BLANKS:],
-            after="".join([default, texts[index], *filled[index + 1 :]])[:_AROUND_BLANKS],
-        )
-        for index, name, default in marks[:_MOST_BLANKS]
-    ]
+    # The substitution drops the references inside a default that is not used.
+    pieces = substitute_variables(_REFERENCE.sub(mark_reference, text), variables, lambda _name: None).split("\0")
+    return [found[mark] for mark in dict.fromkeys(pieces[1::2]) if mark in found]
 
 
 def _find_closing_brace(text: str, start: int) -> int:
@@ -143,9 +129,9 @@ def parse_env_file(
         unset: list[str] = []
         try:
             value = substitute_variables(template, known, unset.append)
-            findings.blanks += find_blanks(template, known, f"{file}:{line}: {name}")
+            findings.blanks += find_blanks(template, known, f"{file}:{line}: {name}", name)
         except ValueError as error:
-            findings.lacks_variable |= isinstance(error, MissingVariable)
+            findings.needs_variable |= isinstance(error, MissingVariable)
             raise ComposeError(f"{file}:{line}: {name}: {error}") from None
         found[name] = value
         findings.lacks_variable |= bool(unset)

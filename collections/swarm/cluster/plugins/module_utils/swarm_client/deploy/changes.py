@@ -7,9 +7,15 @@ from dataclasses import dataclass, field
 
 from ..api.answers import Json
 from ..resources.blobs import Wanted
-from ..rules.findings import Finding
+from ..rules.findings import Finding, Kind, Severity
 from ..rules.words import join_names
 from .desired import ProjectFolder
+
+INVALID = Kind("invalid", Severity.ERROR, "the object", "The cluster cannot carry out the change as it is written.")
+LOW_LEVEL = Kind("level", Severity.ERROR, "the label or folder", "The change needs a higher feature level.")
+NO_DATA = Kind("no-data", Severity.ERROR, "the volume or service", "Data is gone, unreachable or on several hosts.")
+NO_IMAGE = Kind("no-image", Severity.ERROR, "the image", "No suitable host can get or run an image.")
+TWO_WRITERS = Kind("two-writers", Severity.ERROR, "the volume or path", "Two tasks would write to the same data.")
 
 
 @dataclass(frozen=True)
@@ -117,7 +123,7 @@ Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | Revive | Declar
 
 @dataclass
 class Plan:
-    """The changes in their order, and what the user must know. A plan with `refusals` is never applied."""
+    """The changes in their order, and what the user must know. It is applied only if no finding stops it."""
 
     changes: list[Change] = field(default_factory=list)
     needs: dict[str, dict[str, str]] = field(default_factory=dict)  # each service in order, with what it waits for
@@ -128,10 +134,17 @@ class Plan:
     unread: list[str] = field(default_factory=list)  # services whose image no host has
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    refusals: list[str] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
-    lost_variables: set[str] = field(default_factory=set)  # those that the refusals already name
     confidential: dict[str, str] = field(default_factory=dict, repr=False)  # stored values to keep out of quoted logs
+
+    def list_notes(self) -> list[str]:
+        """Return the planners' notes and the checks' notes."""
+        return [*self.notes, *(str(it) for it in self.findings if it.severity is Severity.NOTE)]
+
+    @property
+    def errors(self) -> list[Finding]:
+        """Return the findings that nothing can allow. The changes may then be incomplete."""
+        return [it for it in self.findings if it.severity is Severity.ERROR]
 
     @property
     def services(self) -> dict[str, DeclareService]:

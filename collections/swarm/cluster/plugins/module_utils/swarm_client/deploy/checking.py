@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import shlex
-from collections.abc import Callable
+from collections.abc import Iterator
 
 from ..api.answers import Json
 from ..api.caller import read_access_key
@@ -13,18 +13,19 @@ from ..api.errors import ApiError
 from ..api.failover import write_once
 from ..resources.routes import read_routes
 from ..resources.stack import NAMESPACE
-from ..rules.grants import advise_grant, is_about_access, read_advised_grant
+from ..rules.findings import Finding
+from ..rules.grants import ACCESS, advise_grant, read_rejection
 from ..rules.label_rules import IGNORED
 from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove, Revive
-from .desired import Desired
-from .plan.objects import describe_missing, find_missing_externals
+from .desired import Desired, Locate
+from .plan.objects import find_missing_externals
 from .state import State
 
 
-def find_cluster_refusals(client: Client, plan: Plan, at: Callable[[str, str, str], str]) -> list[str]:
-    """Return what the cluster or its engines would reject, formatted by `at`. Older agents return nothing.
+def ask_cluster(client: Client, plan: Plan, at: Locate) -> list[Finding]:
+    """Return what the cluster or its engines would reject or warn of. Older agents return nothing.
 
-    Adds the cluster's warnings to the plan. The real change gives the same texts, so a frontend shows each once."""
+    The real change gives the same warnings, so a frontend shows each once."""
     asked = [(change, proposal) for change in plan.changes if (proposal := _make_proposal(change))]
     request = {"Changes": [proposal for _change, proposal in asked]}
     try:
@@ -33,19 +34,26 @@ def find_cluster_refusals(client: Client, plan: Plan, at: Callable[[str, str, st
         if error.status != 404:
             raise
         return []
-    warnings = [it["Message"] for it in found if it.get("Warning")]
-    plan.warnings += [text for text in warnings if not text.startswith(IGNORED)]  # the reader names these with lines
-    refused = [(asked[it["Change"]][0], it["Part"], it["Message"]) for it in found if not it.get("Warning")]
-    objects = [f"{it.place}: {text}" for it, _part, text in refused if isinstance(it, CreateNetwork | CreateBlob)]
-    objects += [f"{it.kind} {it.name}: {text}" for it, _part, text in refused if isinstance(it, Revive)]
+    warnings, objects, services = [], [], []
+    for rejection in found:
+        change, text, (kind, grant) = asked[rejection["Change"]][0], rejection["Message"], read_rejection(rejection)
+        subject = grant if kind is ACCESS else getattr(change, "name", "")
+        if rejection.get("Warning"):
+            if not text.startswith(IGNORED):  # the reader names these with their lines
+                warnings.append(Finding(kind, subject, text).to_warning())
+        elif isinstance(change, CreateNetwork | CreateBlob):
+            objects.append(Finding(kind, subject, f"{change.place}: {text}"))
+        elif isinstance(change, Revive):
+            objects.append(Finding(kind, subject, f"{change.kind} {change.name}: {text}"))
+        elif isinstance(change, DeclareService):
+            services.append(Finding(kind, subject, at(change.short, rejection["Part"], text)))
     # The services of a rejected object would only report that it is missing.
-    services = [at(it.short, part, text) for it, part, text in refused if isinstance(it, DeclareService)]
-    return [*objects, *filter(is_about_access, services)] if objects else services
+    return [*warnings, *objects, *(it for it in services if not objects or it.kind is ACCESS)]
 
 
-def advise_one_grant(client: Client, refusals: list[str]) -> list[str]:
-    """Return the lines with one command that grants all that these refusals name; none if they name no grant."""
-    entries = dict.fromkeys(filter(None, map(read_advised_grant, refusals)))
+def advise_one_grant(client: Client, findings: list[Finding]) -> list[str]:
+    """Return the lines with one command that grants all that these findings name; none if they name no grant."""
+    entries = dict.fromkeys(it.subject for it in findings if it.kind is ACCESS and it.subject)
     if not entries or not (key := read_access_key(client)):
         return []
     options = " ".join(f"--allow {shlex.quote(entry)}" for entry in entries)
@@ -62,25 +70,19 @@ def find_contested_names(client: Client, stack: str, plan: Plan) -> frozenset[tu
     new = [it for it in plan.changes if isinstance(it, CreateBlob | Revive) and it.name.startswith(f"{stack}_")]
     probes = [{it.kind.capitalize(): {"Name": it.name, "Labels": {NAMESPACE: stack}, "Data": "IA=="}} for it in new]
     rejections = write_once(lambda: client.post("/swarm-agent/v1/validate", {"Changes": probes})) if new else []
-    contested = [new[it["Change"]] for it in rejections if is_about_access(it["Message"])]
+    contested = [new[it["Change"]] for it in rejections if read_rejection(it)[0] is ACCESS]
     return frozenset((it.kind, it.name) for it in contested)
 
 
-def find_hidden_externals(client: Client, desired: Desired, state: State, plan: Plan) -> list[str]:
-    """Return a refusal for each external object that the access key may not see, and remove the plan's claim that
-    the object is missing."""
+def find_hidden_externals(client: Client, desired: Desired, state: State) -> Iterator[Finding]:
+    """Yield each external object that the access key may not see."""
     missing = list(find_missing_externals(desired, state))
-    if not missing or not state.manager or not (key := read_access_key(client)):
-        return []
-    hidden = [(place, kind, name) for place, kind, name in missing if f"{kind}={name}" not in key["Allow"]]
-    claims = {describe_missing(*entry) for entry in hidden}
-    plan.refusals[:] = [text for text in plan.refusals if text not in claims]
-    return [
-        f"{place}: {kind} {name} does not belong to stack {desired.name}, or does not exist. "
-        f"To get a {kind} of this stack, "
-        f"define it without `external` and `name`. {advise_grant(f'{kind}={name}')}"
-        for place, kind, name in hidden
-    ]
+    key = read_access_key(client) if missing and state.manager else None
+    for place, kind, name in missing:
+        if key and (grant := f"{kind}={name}") not in key["Allow"]:
+            fact = f"{place}: {kind} {name} does not belong to stack {desired.name}, or does not exist"
+            remedy = f"To get a {kind} of this stack, define it without `external` and `name`. {advise_grant(grant)}"
+            yield Finding(ACCESS, grant, fact, remedy)
 
 
 def read_route_warnings(client: Client, plan: Plan, unchanged: set[str]) -> list[str]:

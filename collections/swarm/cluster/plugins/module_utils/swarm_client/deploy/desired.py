@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
-from typing import NotRequired, TypedDict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NotRequired, TypedDict
 
 from ..api.answers import Json
+from ..resources.repositories import limit_origin
 
 STARTED = "running"
 """The condition of a plain `depends_on`."""
@@ -19,12 +20,19 @@ LOCAL = "local"
 """The builder that is the user's machine."""
 BRACES = '{{"{{"}}'
 """A literal {{ in a template."""
-ALLOW_EMPTY = "--allow-empty (allow_empty in Ansible)"
-ALLOW_LOCAL = "--allow-local (allow_local in Ansible)"
 STAND_IN_HEADER = "# Written by swarm from the stored variables."
 """The first line of an env file that is made from the stored variables."""
 OWN_HEADER = "# From the machine that has deployed."
 """The line before its other variables, if it has any."""
+
+
+Locate = Callable[[str, str, str], str]
+"""Puts the place of a service's field before a message: `Desired.prefix_place`, or without files `prefix_service`."""
+
+
+def prefix_service(short: str, _part: str, text: str) -> str:
+    """Return the message with the service's name in front."""
+    return f"service {short}: {text}"
 
 
 class Step(TypedDict):
@@ -40,8 +48,8 @@ class Step(TypedDict):
     external: list[str]  # the volumes that the project does not define
     local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
     addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names
-    blank_env_files: NotRequired[list[str]]  # the FILE:LINE: KEY of each env file that has no text
-    replaced_env_files: NotRequired[list[str]]  # the same for each missing one that has been imported
+    blank_env_files: NotRequired[dict[str, str]]  # a message for each env file that has no text
+    replaced_env_files: NotRequired[dict[str, str]]  # the same for each missing one that has been imported
     places: dict[str, str]  # FILE:LINE: KEY for fields of its spec; "" has the service's own
 
 
@@ -62,7 +70,7 @@ class Recipe(TypedDict):
     always: bool
     bases: list[str]  # the digests of the project's builds that it needs
     folder: str
-    placeholders: NotRequired[list[str]]  # says what git has not fetched of its files
+    placeholders: NotRequired[dict[str, str]]  # by path: says what git has not fetched of its files
     taken: NotRequired[Taken]
     platform: NotRequired[str]  # from the option; the digest does not depend on it
 
@@ -88,6 +96,7 @@ class Gap(TypedDict):
 
     service: str
     target: str
+    path: str
     place: str
     text: str
     is_odd: bool  # it is worth a warning even if it replaces nothing
@@ -110,18 +119,13 @@ class FormerValue(TypedDict):
     spellings: list[str]  # how a service's spec may hold the value
 
 
-VALUE_EDGE = "\1"
-
-
 class Blank(TypedDict):
-    """A variable that gives nothing to a line, with the line's text on both sides of it. In that text, VALUE_EDGE
-    marks where the other variables begin and end."""
+    """A reference to a variable that is empty or not set."""
 
     place: str
     name: str
-    default: str  # what the line has in its place
-    before: str
-    after: str  # begins with the default
+    default: str | None  # None if the line expects a value
+    entry: str  # in an env file: the variable that the line defines
 
 
 class Use(TypedDict):
@@ -131,6 +135,7 @@ class Use(TypedDict):
     service: str  # "" for each service that has the secret or config
     part: str  # as checks/spec_parts.py names it
     value: str  # "" if the input gives the whole part, or is secret
+    file: NotRequired[str]  # the file that decides its value
     choice: NotRequired[str]  # if the input is in the path of a file: the name of that fact
 
 
@@ -143,9 +148,8 @@ class VariableFacts(TypedDict, total=False):
     notes: list[str]
     build_notes: list[str]  # they hold only if the deployment builds
     stored_arguments: dict[str, list[str]]  # by service: the variables that only the cluster gives to its build
-    emptied: list[str]  # says where an empty value wins over a stored one
+    emptied: dict[str, str]  # by variable: says where an empty value wins over a stored one
     blanks: list[Blank]
-    unset: dict[str, list[str]]  # by service: the names that its environment lists, and that no source has
     uses: list[Use]
     env_files: dict[str, list[str]]  # by service: the env files that it names
     mounted_folders: dict[str, dict[str, str]]  # by service and target: the path in the project
@@ -205,13 +209,25 @@ class Options:
     wait: bool = True
     timeout: int = 300
     lenient: bool = False
-    take_over: bool = False  # the stack may be another project's
-    allow_empty: bool = False  # empty files, values or volumes may replace deployed ones
-    allow_older: bool = False  # the commit need not contain the one that runs
-    allow_local: bool = False  # this checkout's own files and values may replace those of another
-    allow_database_change: bool = False  # PostgreSQL may get another version's data, or none
-    drop_writes: bool = False  # what tasks have written to their content may be deleted
     keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
     keep_project: Sequence[str] = ()
     origin: Json = field(default_factory=dict)  # from swarm_client/project/origin.py
     logins: Json = field(default_factory=dict, repr=False)  # as registry_logins.Logins reads them
+
+
+def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Json, **own: Any) -> Options:
+    """Return the options of the command, the module or the Python API. `own` are fields that only one of them sets."""
+    pull = bool(given.get("pull"))
+    options = Options(
+        prune=given["prune"],
+        resolve_image="always" if pull else given.get("resolve_image", "changed"),
+        rebuild=pull or bool(given.get("build")),
+        pull_bases=pull,
+        wait=given.get("wait", True),
+        timeout=given.get("wait_timeout", given["timeout"]),
+        keep_task=given.get("keep_task", ()),
+        keep_project=given.get("keep_project", ()),
+        origin=limit_origin(origin, desired.named),
+        logins={"with_registry_auth": not given.get("no_registry_auth")},
+    )
+    return replace(options, **own)

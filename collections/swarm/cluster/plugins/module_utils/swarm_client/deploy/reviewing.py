@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from functools import partial
 
 from ..api import caller
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..resources import history, repositories
+from ..resources import history
 from ..resources.service import Services
-from ..rules.grants import is_about_access, read_advised_grant
-from .changes import Plan
-from .checking import advise_one_grant, find_cluster_refusals, find_hidden_externals
-from .checks import ancestry, databases, former_name, machine, mounted_env, neighbours, variables
+from ..rules.findings import Consent, Finding, Severity, describe_refusal
+from ..rules.grants import ACCESS
+from .changes import NO_IMAGE, Plan
+from .checking import advise_one_grant, ask_cluster, find_hidden_externals
+from .checks import ancestry, databases, emptied, former_name, machine, neighbours, ownership, variables
 from .data import new_volumes
 from .data.outer_folders import review_outer_folders
 from .desired import Desired, Options
 from .image import lost, platforms
 from .plan import selection
+from .plan.objects import EXTERNAL
 from .plan.planning import check_label_levels
 from .rollout.fetching import NewImages, find_failed_pulls, find_forbidden_images, review_taken_images
 from .state import State
@@ -27,7 +29,7 @@ from .state import State
 
 @dataclass(frozen=True)
 class Review:
-    """What a check may read. It may add notes and warnings to `plan`."""
+    """What a check may read. The user's consent is no part of it."""
 
     client: Client
     services: Services
@@ -37,110 +39,103 @@ class Review:
     plan: Plan
 
 
-Check = Callable[[Review], Iterable[str]]
-"""Returns its refusals."""
+def check_plan(review: Review, consent: Consent, warnings: list[str]) -> None:
+    """Complete the plan's findings, and add its warnings to `warnings`. Raises ClientError if a finding stops it."""
+    desired, state, plan = review.desired, review.state, review.plan
+    review_outer_folders(desired, state, plan)
+    review_taken_images(desired, plan)
+    variables.review_variables(desired, plan)
+    for finding in _run_checks(review):  # a later check sees the earlier findings
+        plan.findings.append(finding)
+    if not plan.errors:
+        plan.findings += _run_cluster_checks(review)
+    elif _uses_key(review):
+        plan.findings = _explain_missing_grants(review)
+    values = desired.variables.get("confidential", {})
+    plan.findings = [variables.mask_finding(it, values) for it in plan.findings]
+    plan.warnings = [variables.mask_values(text, values) for text in plan.warnings]
+    _drop_image_warnings(review.services, plan.errors, warnings)
+    settle_findings(review.client, plan, consent, warnings)
+
+
+def settle_findings(client: Client, plan: Plan, consent: Consent, warnings: list[str]) -> None:
+    """Apply the consent to a plan, and add what the user must know to `warnings`. Raises ClientError with a refusal."""
+    found = plan.findings = consent.apply(plan.findings)
+    if not any(it.kind is ownership.PROJECT and it.stops for it in found):  # or they advise on another project's stack
+        warnings += [*plan.warnings, *(str(it) for it in found if it.is_allowed or it.severity is Severity.WARNING)]
+    if lines := describe_refusal(found):
+        raise ClientError("\n".join([*lines, *advise_one_grant(client, found)]))
 
 
 def _uses_key(review: Review) -> bool:
     return bool(review.state.manager and review.state.level >= caller.LEVEL and caller.read_access_key(review.client))
 
 
-def _check_neighbours(review: Review) -> list[str]:
-    neighbours.review_neighbours(review.desired, review.state, review.options, review.plan)
-    review_outer_folders(review.desired, review.state, review.plan)
-    if (unseen := neighbours.describe_unchecked_paths(review.desired, review.state, review.plan)) and _uses_key(review):
-        review.plan.warnings += unseen
-    return []  # it adds them to the plan
+def _run_checks(review: Review) -> Iterator[Finding]:
+    """Yield the findings that hold in check mode too."""
+    desired, state, plan, options = review.desired, review.state, review.plan, review.options
+    yield from neighbours.check_neighbours(desired, state, plan)
+    if (unseen := list(neighbours.find_unchecked_paths(desired, state, plan))) and _uses_key(review):
+        yield from unseen
+    yield from selection.check_selection(desired, state, plan)
+    yield from former_name.check_former_name(desired, state, plan)
+    yield from find_failed_pulls(review.services, desired, state, options)
+    yield from find_forbidden_images(review.services, desired, state, options)
+    if desired.stack_file:
+        return
+    if state.manager:
+        yield from databases.check_databases(review.services, state, plan, desired.prefix_place)
+    yield from ancestry.check_ancestry(state, plan, options.origin)
+    yield from emptied.check_emptied(desired, state, plan, options.origin)
+    read_kept = partial(history.read_deployed_services, review.client)
+    yield from machine.check_machine(desired, state, plan, options.origin, read_kept)
 
 
-def _ask_cluster(review: Review) -> list[str]:
+def _run_cluster_checks(review: Review) -> Iterator[Finding]:
+    """Run the checks of a complete plan until one fails. In check mode they warn: earlier tasks may remove a cause."""
     desired, state, plan = review.desired, review.state, review.plan
-    refusals = find_cluster_refusals(review.client, plan, desired.prefix_place) if state.manager else []
-    if not refusals or any("is not known" in text for text in refusals):  # an older agent's words
-        refusals = check_label_levels(desired, state, plan) or refusals
-    if refusals and desired.stack_file and not review.options.lenient and not _uses_key(review):
-        plan.warnings += refusals  # the real request decides: it accepts a service whose tasks cannot start
-        return []
-    return refusals
+    for check in (  # generators, which do nothing before their turn
+        _ask_cluster(review),
+        new_volumes.check_new_volumes(state, plan, desired.prefix_place, desired.stack_file),
+        platforms.review_platforms(desired, state, review.options, plan),
+        lost.check_lost_images(review.services, desired, state, plan),
+        NewImages(review.services, desired, state, plan).check(),
+    ):
+        found = list(check)
+        for finding in found:
+            if finding.stops and review.options.lenient:
+                finding = replace(finding, fact=f"the cluster would refuse this now: {finding.fact}").to_warning()
+            yield finding
+        if any(it.stops for it in found):
+            return
 
 
-def _check_databases(review: Review) -> list[str]:
-    if review.desired.stack_file or not review.state.manager:
-        return []
-    found = databases.find_refusals(review.services, review.state, review.plan, review.options.allow_database_change)
-    return [review.desired.prefix_place(short, "Image", text) for short, text in found]
+def _ask_cluster(review: Review) -> Iterator[Finding]:
+    desired, state, plan = review.desired, review.state, review.plan
+    found = list(check_label_levels(desired, state, plan))
+    if state.manager and not found:
+        found = ask_cluster(review.client, plan, desired.prefix_place)
+    if any(it.stops for it in found) and desired.stack_file and not review.options.lenient and not _uses_key(review):
+        found = [it.to_warning() for it in found]  # the real request accepts a service whose tasks cannot start
+    yield from found
 
 
-def _find_further_needs(review: Review, refusals: list[str]) -> list[str]:
-    """Return what else the key lacks for a plan that is refused already. The cluster's other objections to an
+def _explain_missing_grants(review: Review) -> list[Finding]:
+    """Return the findings of a refused plan with all that its access key lacks. The cluster's other objections to an
     incomplete plan would mislead."""
-    named = set(map(read_advised_grant, refusals)) - {""}
+    hidden = {it.subject: it for it in find_hidden_externals(review.client, review.desired, review.state)}
+    found = [hidden.get(it.subject, it) if it.kind is EXTERNAL else it for it in review.plan.findings]
+    named = {it.subject for it in found if it.kind is ACCESS} - {""}
     try:
-        found = find_cluster_refusals(review.client, Plan(review.plan.changes), review.desired.prefix_place)
+        further = ask_cluster(review.client, review.plan, review.desired.prefix_place)
     except ClientError:  # the first refusals matter
-        return []
-    return [text for text in found if is_about_access(text) and read_advised_grant(text) not in named]
+        return found
+    return found + [it for it in further if it.kind is ACCESS and it.subject not in named]
 
 
-CHECKS: list[Check] = [
-    _check_neighbours,
-    lambda it: selection.find_refusals(it.desired, it.state, it.plan),
-    lambda it: [] if it.options.lenient else find_hidden_externals(it.client, it.desired, it.state, it.plan),
-    lambda it: former_name.find_refusals(it.desired, it.state, it.plan),
-    lambda it: review_taken_images(it.desired, it.plan),
-    lambda it: find_failed_pulls(it.services, it.desired, it.state, it.options),
-    lambda it: find_forbidden_images(it.services, it.desired, it.state, it.options),
-]
-"""All of them run, and their refusals hold in check mode too."""
-
-LOSS_CHECKS: list[Check] = [
-    _check_databases,
-    lambda it: ancestry.find_refusals(it.desired, it.state, it.options, it.plan),
-    lambda it: variables.review_variables(it.desired, it.state, it.options, it.plan),
-    lambda it: mounted_env.find_refusals(it.desired, it.state, it.options, it.plan),
-    lambda it: machine.find_refusals(
-        it.desired, it.state, it.options, it.plan, partial(history.read_deployed_services, it.client)
-    ),
-]
-"""The same for checks that only ask for consent. The plan is complete, so the cluster's checks still run."""
-
-CLUSTER_CHECKS: list[Check] = [
-    _ask_cluster,
-    lambda it: new_volumes.find_refusals(it.desired, it.state, it.plan),
-    lambda it: platforms.review_platforms(it.desired, it.state, it.options, it.plan),
-    lambda it: lost.find_refusals(it.services, it.desired, it.state, it.plan),
-    lambda it: NewImages(it.services, it.desired, it.state, it.plan).find_refusals(),
-]
-"""Each runs only if nothing else is refused yet. In check mode they warn: earlier tasks may remove the causes."""
-
-
-def check_plan(review: Review, warnings: list[str]) -> None:
-    """Add the plan's warnings to `warnings`. Raises ClientError with its refusals."""
-    desired, options, plan = review.desired, review.options, review.plan
-    is_foreign = not repositories.is_same(options.origin, review.state.history)
-    if is_foreign and not options.take_over and not desired.stack_file:
-        plan.warnings.clear()  # they would advise changes to another project's stack
-    for check in CHECKS:
-        plan.refusals += check(review)
-    if plan.refusals and _uses_key(review):
-        plan.refusals += _find_further_needs(review, plan.refusals)
-    refusals = list(plan.refusals)
-    for check in LOSS_CHECKS:
-        plan.refusals += check(review)
-    plain = plan.refusals[len(refusals) :]  # they quote no value, and a mask in their own words would reveal one
-    for check in CLUSTER_CHECKS:
-        refusals = refusals or list(check(review))
-    values = desired.variables.get("confidential", {})
-    refusals = [text if text in plain else variables.mask_values(text, values) for text in (*plan.refusals, *refusals)]
-    warnings += [variables.mask_values(text, values) for text in plan.warnings]
-    if options.lenient and not plan.refusals:
-        warnings += [f"the cluster would refuse this now: {text}" for text in refusals]
-    elif refusals:
-        _drop_image_warnings(review.services, refusals, warnings)
-        raise ClientError("\n".join([*dict.fromkeys(refusals), *advise_one_grant(review.client, refusals)]))
-
-
-def _drop_image_warnings(services: Services, refusals: list[str], warnings: list[str]) -> None:
+def _drop_image_warnings(services: Services, errors: list[Finding], warnings: list[str]) -> None:
     """Remove the warnings about rejected images, which no host will run. Keep hints about credentials."""
-    obsolete = dict(pair for image, pair in services.unresolved.items() if any(image in text for text in refusals))
+    rejected = {it.subject.partition("@")[0] for it in errors if it.kind is NO_IMAGE}
+    has_forbidden = any(it.kind is ACCESS and it.subject.startswith("image=") for it in errors)
+    obsolete = dict(pair for image, pair in services.unresolved.items() if image in rejected or has_forbidden)
     warnings[:] = filter(None, [obsolete.get(text, text) for text in warnings])

@@ -19,9 +19,19 @@ from ..resources.service import IMAGE, force
 from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
 from ..resources.stack import KINDS
+from ..rules.findings import Finding
 from . import progress
-from .changes import CreateNetwork, DeclareService, Plan, Remove, Revive, describe_new_schema
-from .checks.neighbours import review_restored_names
+from .changes import (
+    INVALID,
+    NO_DATA,
+    CreateNetwork,
+    DeclareService,
+    Plan,
+    Remove,
+    Revive,
+    describe_new_schema,
+)
+from .checks.neighbours import check_restored_names
 from .data.merges import format_order
 from .data.project_folders import ORDER, PATH, format_folder, parse_files_version, read_mount_labels
 from .data.writes import list_writable_content
@@ -30,7 +40,7 @@ from .desired import Options
 from .plan.planning import add_services, order_services
 from .plan.services import find_repeat_reason
 from .state import FILES, State, list_mounts
-from .traffic import guards, public_ports, route_moves
+from .traffic import public_ports, route_moves
 
 _CONSTRAINTS, _FORCED = "TaskTemplate.Placement.Constraints", "TaskTemplate.ForceUpdate"
 
@@ -73,7 +83,7 @@ def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
     newer = {name: it for name, it in state.services.items() if name not in kept and name not in once}
     add_services([declared[short] for short in plan.needs if short in declared], newer, Options(prune=True), plan)
     route_moves.review_route_moves(order_dependencies(specs), state, plan)
-    review_restored_names(state, plan)
+    plan.findings += check_restored_names(state, plan)
     plan.changes += _plan_blob_removals(state, {*newer, *(it.name for it in declared.values())}, list(specs.values()))
     plan.warnings += [
         f"service {name} is not restored, because it may be a migration; a worker needs `restart: always`"
@@ -81,7 +91,6 @@ def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
         if not mode_of(kept[name]["Spec"]).endswith("-job")
         and kept[name]["Spec"] != state.find_spec(state.to_short_name(name))
     ]
-    plan.warnings += [*guards.warn_of_lost_guards(plan), *public_ports.warn_of_reopened_databases(plan)]
     plan.notes += public_ports.describe_opened_ports(state, plan)
     plan.notes.append("No data changes: volumes and databases stay as newer versions have left them.")
     if any(FILES in read_mount_labels(mount) for change in declared.values() for mount in list_mounts(change.spec)):
@@ -123,7 +132,8 @@ def _restore_spec(kept: Json, state: State, plan: Plan) -> Json:
             )
         spec["Labels"] = _merge_labels(spec, current, (volumes.LABEL, "swarm.backup."))
     for name in sorted(set(kept["Volumes"]) - {it["Name"] for it in state.volumes}):
-        plan.refusals.append(f"service {spec['Name']} would start without its data, because volume {name} is gone")
+        fact = f"service {spec['Name']} would start without its data, because volume {name} is gone"
+        plan.findings.append(Finding(NO_DATA, name, fact))
     for blob in kept["Blobs"]:
         if blobs.users_of(blob["Kind"], {"ID": blob["ID"], "Spec": {"Name": blob["Name"]}}, [{"Spec": spec}]):
             _rename_blob(spec, blob, _revive_blob(blob, state, plan))
@@ -205,9 +215,8 @@ def _order_files(spec: Json, current: Json | None, state: State, plan: Plan) -> 
         files = state.volume_files.get(mount["Source"])
         labels.pop(ORDER, None)
         if files and files.error and before.get(FILES) != labels[FILES]:
-            plan.refusals.append(
-                f"cannot compare {format_folder(labels[PATH])} with volume {mount['Source']}: {files.error}"
-            )
+            fact = f"cannot compare {format_folder(labels[PATH])} with volume {mount['Source']}: {files.error}"
+            plan.findings.append(Finding(NO_DATA, mount["Source"], fact))
         elif files and not files.error and files.version != parse_files_version(labels[FILES]):
             labels[ORDER] = format_order(files, [])
         elif ORDER in before and before.get(FILES) == labels[FILES]:
@@ -219,8 +228,8 @@ def _revive_blob(blob: Json, state: State, plan: Plan) -> str:
     kind, name = blob["Kind"], str(blob["Name"])
     names = {item["ID"]: known for known, item in state.blobs[kind].items()}
     names |= {it.id: it.name for it in plan.changes if isinstance(it, Revive) and it.kind == kind}
-    if blob["ID"] in names:
-        return names[blob["ID"]]
+    if (present := blob.get("EqualID", blob["ID"])) in names:
+        return names[present]
     contested = {blobs.strip_version(it) for its_kind, it in state.contested_names if its_kind == kind}
     if blobs.strip_version(name) in contested and name.startswith(f"{state.stack}_"):
         name = blobs.make_exclusive(name, state.stack)
@@ -236,7 +245,7 @@ def _rename_blob(spec: Json, blob: Json, name: str) -> None:
     word = blob["Kind"].capitalize()
     for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
         if entry[f"{word}ID"] == blob["ID"]:
-            entry[f"{word}Name"] = name
+            entry[f"{word}ID"], entry[f"{word}Name"] = blob.get("EqualID", blob["ID"]), name
     for label in blobs.list_naming_labels(blob["Kind"], spec["Labels"]) if name != blob["Name"] else ():
         spec["Labels"][label] = ",".join(
             name if it.strip() == blob["Name"] else it for it in spec["Labels"][label].split(",")
@@ -247,7 +256,8 @@ def _plan_change(short: str, spec: Json, jobs: set[str], state: State, plan: Pla
     name, service, spec = state.to_full_name(short), state.find_service(short), drop_job_dependencies(spec, jobs)
     current = drop_job_dependencies(service["Spec"], jobs) if service else {}
     if current and mode_of(current) != mode_of(spec):
-        plan.refusals.append(f"service {name} was {mode_of(spec)}; remove it first with `swarm down {short}`")
+        fact = f"service {name} was {mode_of(spec)}; remove it first with `swarm down {short}`"
+        plan.findings.append(Finding(INVALID, short, fact))
     repeat = find_repeat_reason(service, state) if service else None
     if spec == current and not repeat:
         return None

@@ -23,6 +23,7 @@ from ..resources import history, logs, repositories, volumes
 from ..resources.routes import HOST_LABEL, read_routes
 from ..resources.service import Services
 from ..resources.stack_variables import VariablesChanged, digest_variables, read_variables
+from ..rules.findings import Consent, Finding
 from ..rules.label_rules import IGNORED
 from .changes import BuildImage, Change, Plan
 from .checking import find_contested_names, read_route_warnings
@@ -79,13 +80,19 @@ class Outcome:
     urls: list[Json] = field(default_factory=list)
     backups: list[Json] = field(default_factory=list)  # as in the history
     is_first: bool = False  # the history has no earlier success
+    allowed: list[Finding] = field(default_factory=list)  # also those of earlier plans
+
+    @property
+    def findings(self) -> list[Finding]:
+        """Return the findings of the last plan, and all that were allowed."""
+        return list(dict.fromkeys([*self.allowed, *self.plan.findings]))
 
 
 class Deployment:
     """One run. The methods raise ClientError."""
 
-    def __init__(self, client: Client, desired: Desired, options: Options) -> None:
-        self.outcome = Outcome()
+    def __init__(self, client: Client, desired: Desired, options: Options, consent: Consent | None = None) -> None:
+        self.outcome, self._consent = Outcome(), consent or Consent()
         self._client, self._desired, self._options = client, desired, options
         self._access = Access(client, options.lenient, options.timeout)
         self._services = Services(client, options.lenient, options.logins, self.outcome.warnings)
@@ -111,11 +118,13 @@ class Deployment:
             )
             origin, is_news = self._prepare_record(state, plan)
             recorder = history.Recorder(self._client, state.stack, origin, self.outcome.warnings, state.history)
+            recorder.allowed = self._consent.waived
             with recorder.record_result(history.name_success(self._options.wait)), self._handle_failure(lock):
                 recorder.resume(state.history)
                 if plan.changes or is_news:
                     recorder.begin()
                 state, plan = self._provide_images(state, plan, frontend, tell)
+                self.outcome.warnings += self._consent.warn_of_unused()
                 if plan.changes:  # a failover may have changed the plan
                     recorder.begin()
                 if self._desired.stack_file:
@@ -259,7 +268,8 @@ class Deployment:
             state = replace(state, contested_names=contested)
             plan = self.outcome.plan = make_plan(self._desired, state, self._options)
         review = Review(self._client, self._services, self._desired, state, self._options, plan)
-        check_plan(review, self.outcome.warnings)
+        check_plan(review, self._consent, self.outcome.warnings)
+        self.outcome.allowed += [it for it in plan.findings if it.is_allowed]
         return state, plan
 
     def _pull_unread_images(self, state: State, plan: Plan, tell: Tell) -> bool:

@@ -13,8 +13,9 @@ from ..resources import volumes
 from ..resources.patch import labels_of, read, write
 from ..resources.service_values import mode_of
 from ..resources.stack_successors import find_shared_data
+from ..rules.findings import Finding
 from . import progress
-from .changes import DeclareService, Plan
+from .changes import INVALID, TWO_WRITERS, DeclareService, Plan
 from .data.backup_plans import COMMAND
 from .deployed import collect_specs, drop_job_dependencies, is_one_shot, order_dependencies, parse_dependencies
 from .state import SLOT, State, list_mounts
@@ -72,7 +73,8 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
         present, service = read_replicas(spec), state.services[name]
         if present is None:
             advice = f"`swarm down {short}` removes it" if short in list_active_services(state) else "it has ended"
-            plan.refusals.append(f"{short} is {_describe_kind(spec)}, so it has no replicas; {advice}")
+            fact = f"{short} is {_describe_kind(spec)}, so it has no replicas; {advice}"
+            plan.findings.append(Finding(INVALID, short, fact))
         elif count != present:
             # A newer version's failed migration must not hold back the version that was deployed.
             is_deployed = spec["TaskTemplate"] == read(deployed.get(short), "TaskTemplate")
@@ -82,12 +84,12 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
                 DeclareService(short, name, wanted, service, {"replicas": present}, {"replicas": count})
             )
             if count > max(present, read_replicas(deployed.get(short)) or 0, 1):
-                plan.refusals += _reject_second_writers(short, spec)
+                plan.findings += _reject_second_writers(short, spec)
                 plan.warnings += _warn_of_empty_volumes(short, spec, count, state)
     stopped = {short for short, spec in specs.items() if counts.get(short, read_replicas(spec)) == 0}
     running = {short: specs[short] for short in {*list_active_services(state), *counts} - stopped}
     for short in (it for it, change in plan.services.items() if not change.before["replicas"]):
-        plan.refusals += _reject_other_writers(short, running, deployed)
+        plan.findings += _reject_other_writers(short, running, deployed)
     for short in sorted({*list_active_services(state), *counts}):
         _review_stops(short, specs[short], stopped, plan)
     return plan
@@ -99,14 +101,15 @@ def _describe_kind(spec: Json) -> str:
     return "a job" if mode_of(spec).endswith("-job") else "global"
 
 
-def _reject_second_writers(short: str, spec: Json) -> Iterator[str]:
+def _reject_second_writers(short: str, spec: Json) -> Iterator[Finding]:
     """Yield a refusal for each volume that new replicas would share. Only a deployment can place them safely."""
     if labels_of(spec).get(volumes.LABEL) == volumes.SHARED:
         return
     for mount in list_mounts(spec):
         source = mount.get("Source", "")
         if mount.get("Type") == "volume" and source and not mount.get("ReadOnly") and not SLOT.search(source):
-            yield f"{short} writes to volume {source}; for more replicas, set them in the compose file and deploy"
+            remedy = "For more replicas, set them in the compose file and deploy."
+            yield Finding(TWO_WRITERS, source, f"{short} writes to volume {source}", remedy)
 
 
 def _warn_of_empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[str]:
@@ -117,17 +120,18 @@ def _warn_of_empty_volumes(short: str, spec: Json, count: int, state: State) -> 
             yield f"each replica of {short} has its own volume, so a new one starts with an empty {mount['Target']}"
 
 
-def _reject_other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[str]:
+def _reject_other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[Finding]:
     """Yield a refusal for each other writer of this service's data, unless the two were deployed together."""
     together = {name for name, spec in deployed.items() if read_replicas(spec) != 0}
     for other in sorted(running.keys() - {short}):
         source = find_shared_data(running[short], running[other])
         if source and not {short, other} <= together:
-            yield (
-                f"{other} writes to {source} too, and was not deployed together with {short}. After a rename, "
-                f"remove the old "
-                f"service with `swarm deploy --prune`. To run both, give them replicas in the compose file and deploy."
+            fact = f"{other} writes to {source} too, and was not deployed together with {short}"
+            remedy = (
+                "After a rename, remove the old service with `swarm deploy --prune`. To run both, give them replicas "
+                "in the compose file and deploy."
             )
+            yield Finding(TWO_WRITERS, source, fact, remedy)
 
 
 def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None:
@@ -138,6 +142,7 @@ def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None
     for other in (it for it in parse_dependencies(spec) if it in stopped):
         change = plan.services.get(short)
         if change and change.after["replicas"] > change.before["replicas"]:
-            plan.refusals.append(f"the new tasks of {short} would wait for {other}, which is stopped; start it first")
+            fact = f"the new tasks of {short} would wait for {other}, which is stopped; start it first"
+            plan.findings.append(Finding(INVALID, short, fact))
         elif other in plan.services:
             plan.warnings.append(f"{short} depends on {other}, so no new task of it starts while {other} is stopped")

@@ -13,11 +13,10 @@ from pathlib import Path
 from ..api.answers import Json
 from ..compose.build_context import Context
 from ..compose.builds import Build
-from ..compose.content import Content
-from ..compose.copied_paths import find_patterns, is_copied
+from ..compose.content import Content, MergedFiles
 from ..compose.project import Project
 from ..deploy.rollout.lock import identify_user
-from ..resources.inputs import is_env_name
+from ..resources.inputs import CHECKOUT, PROJECT, is_env_name, name_folder
 from ..resources.repositories import normalize_remote
 from .inputs import describe_inputs
 
@@ -34,9 +33,11 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Json:
     """Return the project's origin for the history and the plan.
 
     Call it after the translation, which reads the mounted files. The commit ends in -dirty if anything that is deployed
-    differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere.
+    differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere. Ignored files
+    in a build context or in a folder's image do not count either.
 
     `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty.
+    `Committed` lists the files that were read and are as in the commit.
     `Nearby` lists the files that another deployment may have used as compose files.
     `Converted` lists the deployed files that have other line ends than in git."""
     folder = project.request.folder
@@ -60,8 +61,10 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Json:
             uncommitted.append(recipe)
         if tree.has_changed(context.folder) or tree.lacks_path(context.folder):
             uncommitted.append(context.folder)
-        else:
-            uncommitted += _find_ignored(context, tree)
+        if isinstance(context, MergedFiles):
+            name = name_folder(_format_path(context.folder, folder))
+            origin["Inputs"]["Sources"][name] = CHECKOUT if tree.has_untracked_files(context.folder) else PROJECT
+    committed = [it for it in dict.fromkeys(project.request.opened) if it not in uncommitted and tree.is_tracked(it)]
     is_dirty = uncommitted or tree.has_changed(folder)
     return {
         **origin,
@@ -70,6 +73,7 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Json:
         "Commit": origin["Ancestors"][0] + ("-dirty" if is_dirty else ""),
         "Files": files,
         "Uncommitted": [_format_path(path, folder) for path in dict.fromkeys(uncommitted)],
+        "Committed": [_format_path(path, folder) for path in committed],
         "Converted": _find_converted(project, contexts, tree),
     }
 
@@ -82,15 +86,6 @@ def _find_converted(project: Project, contexts: list[Context | Content], tree: _
         sent.update(os.path.join(context.folder, path) for context in contexts for path in context.paths)
     converted = tree.list_converted() if sent else set()
     return sorted(_format_path(path, request.folder) for path in sent if os.path.realpath(path) in converted)
-
-
-def _find_ignored(context: Context | Content, tree: _WorkTree) -> list[str]:
-    """Return the ignored files that a folder's image has, or that a build reads."""
-    ignored = tree.list_ignored_paths(context.folder, context.paths)
-    if not isinstance(context, Context):
-        return ignored
-    patterns = find_patterns(context.recipe)
-    return [path for path in ignored if is_copied(os.path.relpath(path, context.folder), patterns)]
 
 
 def _list_yaml_files(folder: str, tracked: list[str]) -> list[str]:
@@ -275,10 +270,9 @@ class _WorkTree:
         real = os.path.realpath(path)
         return not self.lacks_path(path) and not any(_is_inside(real, it) for it in self._untracked)
 
-    def list_ignored_paths(self, folder: str, paths: Iterable[str]) -> list[str]:
-        """Return those of these paths in a folder that git ignores."""
-        real = os.path.realpath(folder)
-        return [os.path.join(folder, path) for path in paths if os.path.join(real, path) in self._ignored]
+    def has_untracked_files(self, folder: str) -> bool:
+        """Return whether a folder has files that git neither tracks nor ignores."""
+        return not self.is_tracked(folder) or any(_is_inside(it, os.path.realpath(folder)) for it in self._untracked)
 
 
 def _is_inside(path: str, folder: str) -> bool:

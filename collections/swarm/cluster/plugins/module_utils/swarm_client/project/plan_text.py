@@ -63,7 +63,7 @@ def format_plan(plan: Plan) -> list[str]:
     """Return one line for each object, and below a service its changes. Values of variables are never shown."""
     lines = [f"+ volume {it['volume']} keeps {format_folder(it['path'])}" for it in plan.new_data]
     lines += [line for change in plan.changes for line in _format_change(change)]
-    return [*(lines or ["  no changes"]), *(f"  {note}" for note in plan.notes)]
+    return [*(lines or ["  no changes"]), *(f"  {note}" for note in plan.list_notes())]
 
 
 def _format_change(change: Change) -> Iterator[str]:

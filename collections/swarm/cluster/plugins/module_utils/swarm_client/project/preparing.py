@@ -48,7 +48,7 @@ def load_project_with_variables(
     try:
         project = load_project(request, findings)
     except ComposeError as error:
-        if " is not set: " not in str(error):
+        if not findings.needs_variable:
             raise
         raise ComposeError(f"{error}\nSet each variable, or store it for everybody with `swarm env set`.") from None
     unset = {it["name"] for it in findings.blanks if not it["default"]} - request.variables.keys()

@@ -45,6 +45,7 @@ class Recorder:
     ) -> None:
         self._client, self._stack, self._origin, self._warnings = client, stack, origin, warnings
         self._entry: Json | None = None
+        self.allowed: dict[str, str] = {}  # the waived findings; a plan after the builds may add some
         self._earlier = {entry["ID"] for entry in earlier}
 
     def begin(self) -> None:
@@ -55,7 +56,7 @@ class Recorder:
                 if volumes.read_feature_level(self._client) >= LEVEL:
                     known = {key: self._origin[key] for key in _RECORDED if self._origin.get(key)}
                     self._entry = write_once(
-                        lambda: self._client.post(PATH, {**known, "Stack": self._stack}),
+                        lambda: self._client.post(PATH, {**known, "Stack": self._stack, "Allowed": self.allowed}),
                         lambda: self._find_own_entry("running"),
                     )
 
@@ -93,9 +94,8 @@ class Recorder:
             if self._entry:
                 with self._warn_on_error():
                     path = f"{PATH}/{self._entry['ID']}/end"
-                    write_once(
-                        lambda: self._client.post(path, {"Result": result}), lambda: self._find_own_entry(result)
-                    )
+                    ending = {"Result": result, "Allowed": self.allowed}
+                    write_once(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
 
     @contextlib.contextmanager
     def _warn_on_error(self) -> Iterator[None]:

@@ -44,6 +44,19 @@ def name_file(path: str) -> str:
     return f"the file {path}"
 
 
+def name_folder(path: str) -> str:
+    """Return the name of a merged folder. Its source is the project if git tracks all its files."""
+    return f"the folder {path}"
+
+
+def name_subject(name: str) -> str:
+    """Return what a user types for an input: VARIABLE, PATH, or FILE:ENTRY for a file other than .env."""
+    entry, file = split_entry(name)
+    if name.startswith(name_file("")) and not file:
+        return name.removeprefix(name_file(""))
+    return entry if file in ("", ".env") else f"{file}:{entry.removeprefix('the ')}"
+
+
 def name_entry(variable: str, path: str) -> str:
     """Return the name of a variable that a service gets from an env file."""
     return f"{variable}{_IN}{path}"

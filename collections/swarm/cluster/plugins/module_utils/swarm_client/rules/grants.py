@@ -1,13 +1,20 @@
-"""How a refusal names the grant that an access key lacks. The agent writes this sentence, and clients read it.
+"""How a refusal names the grant that an access key lacks.
 
-Agents of release 0.7 write the same words, so they must not change.
+Agents send a refusal's kind and grant as fields. Releases 0.7 and 0.8 have only the sentences, which must not change.
 """
 
 from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Mapping
+from typing import Any
 
+from .findings import Kind, Severity
+
+REJECTED = Kind("rejected", Severity.ERROR, "the object", "The cluster or its engines would reject the change.")
+ACCESS = Kind("access", Severity.ERROR, "the grant, if one helps", "The access key may not do this.")
+LOST_GRANT = Kind("lost-grant", Severity.WARNING, "the service", "The access key cannot undo the change.")
 NO_KEY, NO_GRANT = "No access key may do this", "No grant allows this"
 RENAME_VOLUME = "Rename the volume, so that its name begins with another word"
 LOST_FOR_GOOD = "This key cannot bring that back, not even with a rollback, unless an administrator allows it"
@@ -20,7 +27,7 @@ def advise_grant(entry: str) -> str:
 
 
 def read_advised_grant(refusal: str) -> str:
-    """Return the KIND=VALUE that a refusal names, or ""."""
+    """Return the KIND=VALUE that an older agent's refusal names, or ""."""
     found = _ADVICE.search(refusal)
     try:
         return shlex.split(found[1])[0] if found else ""
@@ -28,6 +35,11 @@ def read_advised_grant(refusal: str) -> str:
         return ""
 
 
-def is_about_access(refusal: str) -> bool:
-    """Return whether a refusal comes from the rules for access keys."""
-    return refusal.endswith((NO_KEY, NO_GRANT, RENAME_VOLUME)) or bool(read_advised_grant(refusal))
+def read_rejection(rejection: Mapping[str, Any]) -> tuple[Kind, str]:
+    """Return the kind of an entry in a validation's answer, and the grant that would lift it."""
+    if "Kind" in rejection:
+        return {it.name: it for it in (ACCESS, LOST_GRANT)}.get(rejection["Kind"], REJECTED), rejection.get("Grant", "")
+    text = rejection["Message"]
+    if (grant := read_advised_grant(text)) or text.endswith((NO_KEY, NO_GRANT, RENAME_VOLUME)):
+        return ACCESS, grant
+    return LOST_GRANT if text.endswith(LOST_FOR_GOOD) else REJECTED, ""

@@ -6,14 +6,18 @@ deployment, and together they often show how two commits are related. If they do
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from ...api.answers import Json
 from ...resources import repositories
 from ...resources.repositories import is_partial, read_commit
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
-from ..desired import Desired, Options
 from ..state import State
 
-ALLOW_OLDER = "--allow-older (allow_older in Ansible)"
+OLDER = Kind(
+    "older", Severity.CONSENT, "the running commit", "The new commit lacks the one that runs.", flag="allow_older"
+)
 COMPLETE = ("succeeded", "submitted", "found")
 
 
@@ -35,71 +39,54 @@ def is_new_commit(origin: Json, state: State) -> bool:
     return completes or read_commit(origin) not in ("", read_commit(running))
 
 
-def find_refusals(desired: Desired, state: State, options: Options, plan: Plan) -> list[str]:
-    """Return a refusal for each running commit that the new commit lacks.
-
-    Adds a warning instead if the user allows the commit, or if it may be on another line of development."""
-    origin, running = options.origin, find_running_entry(state)
-    ours = read_commit(origin)
-    if desired.stack_file or not ours or not repositories.is_same(origin, state.history):
-        return []
+def check_ancestry(state: State, plan: Plan, origin: Json) -> Iterator[Finding]:
+    """Yield each running commit that the new commit lacks. One on another line of development is only a warning."""
+    running, ours = find_running_entry(state), read_commit(origin)
+    if not ours or not repositories.is_same(origin, state.history):
+        return
     commit = _Commit(origin, state.history)
     unfinished = [entry for entry in state.history if entry["Number"] > running.get("Number", 0)]
-    plan.warnings += [
-        f"deployment {entry['Number']} of the later commit {read_commit(entry)} did not succeed. "
-        f"Its migrations may have "
-        f"run, and services that run that commit go back to commit {ours}."
-        for entry in unfinished[-1:]
-        if commit.precedes(read_commit(entry))
-    ]
+    if unfinished and commit.precedes(later := read_commit(unfinished[-1])):
+        fact = (
+            f"deployment {unfinished[-1]['Number']} of the later commit {later} did not succeed. Its migrations may "
+            f"have run, and services that run that commit go back to commit {ours}."
+        )
+        yield Finding(OLDER, later, fact).to_warning()
     entries = [find_running_entry(state, short) for short, change in plan.services.items() if change.current]
-    by_commit = {read_commit(entry): entry for entry in (*entries, running)}
-    return [text for entry in by_commit.values() for text in _compare_commit(commit, entry, state, options, plan)]
+    for entry in {read_commit(entry): entry for entry in (*entries, running)}.values():
+        yield from _compare_commit(commit, entry, state, origin)
 
 
-def _compare_commit(commit: _Commit, running: Json, state: State, options: Options, plan: Plan) -> list[str]:
-    origin = options.origin
+def _compare_commit(commit: _Commit, running: Json, state: State, origin: Json) -> Iterator[Finding]:
     ours, theirs = read_commit(origin), read_commit(running)
     if theirs in ("", ours) or commit.follows(theirs):
-        return []
+        return
     runs = f"commit {theirs}, which stack {state.stack} runs"
     if commit.precedes(theirs):
-        finding = f"commit {ours} is an ancestor of {runs}"
+        yield Finding(OLDER, theirs, f"commit {ours} is an ancestor of {runs}", _advise_way_back(origin, state))
     elif commit.is_older_than(theirs) and commit.may_precede(theirs):
-        finding = (
+        fact = (
             f"commit {ours} is probably an ancestor of {runs}. This is a guess: it is older and on the same branch, "
             f"but this clone lacks the commits between them. Use a full, up-to-date clone for an exact check"
         )
+        yield Finding(OLDER, theirs, fact, _advise_way_back(origin, state))
     elif commit.lacks(theirs):
-        finding = f"commit {ours} does not contain {runs}"
-        if commit.shares_branch(theirs) and theirs not in origin["Rewritten"] and not options.allow_older:
-            return [_explain_divergence(finding, running)]
-        plan.warnings.append(finding)
-        return []
-    else:
-        if commit.is_older_than(theirs):
-            plan.warnings.append(f"commit {ours} is older than {runs}, but it is not known to be its ancestor")
-        return []
-    if options.allow_older:
-        plan.warnings.append(finding)
-        return []
-    return [_explain_age(finding, origin, state)]
+        fact = f"commit {ours} does not contain {runs}"
+        if commit.shares_branch(theirs) and theirs not in origin["Rewritten"]:
+            loss = f"the changes of deployment {running['Number']} by {running['User']} would be lost"
+            yield Finding(OLDER, theirs, f"{fact}, so {loss}", "Pull that commit, and deploy again.")
+        else:
+            yield Finding(OLDER, theirs, fact).to_warning()
+    elif commit.is_older_than(theirs):
+        fact = f"commit {ours} is older than {runs}, but it is not known to be its ancestor"
+        yield Finding(OLDER, theirs, fact).to_warning()
 
 
-def _explain_divergence(finding: str, running: Json) -> str:
-    return (
-        f"{finding}, so the changes of deployment {running['Number']} by {running['User']} would be lost.\n"
-        f"Pull that commit, and deploy again. To replace it on purpose, as after a rebase, deploy with {ALLOW_OLDER}."
-    )
-
-
-def _explain_age(finding: str, origin: Json, state: State) -> str:
+def _advise_way_back(origin: Json, state: State) -> str:
     same = (origin["Commit"], read_commit(origin)) if is_partial(origin) else (origin["Commit"],)
-    kept = [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]
-    back = f"deploy with {ALLOW_OLDER}; `swarm rollback` cannot restore this commit, which the history does not keep"
-    if kept:
-        back = f"run `swarm rollback {kept[-1]}`, or deploy with {ALLOW_OLDER}"
-    return f"{finding}.\nDeploy the newest commit. To go back on purpose, {back}."
+    if kept := [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]:
+        return f"Deploy the newest commit, or go back with `swarm rollback {kept[-1]}`."
+    return "Deploy the newest commit. `swarm rollback` cannot restore this commit, which the history does not keep."
 
 
 class _Commit:

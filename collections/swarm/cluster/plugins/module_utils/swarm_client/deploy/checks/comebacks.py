@@ -7,44 +7,49 @@ closed database port must not go unnoticed with a bad release.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import datetime
 
 from ...api.answers import Json
 from ...resources import inputs, repositories
 from ...resources.stack_variables import Variables
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..desired import STAND_IN_HEADER
 from ..state import State
 from ..traffic import guards, public_ports
 from .differences import find_entry
-from .mounted_env import read_entries
+from .emptied import read_entries
 from .spec_parts import Parts, read_both_versions
 from .variables import SHORTEST
 
+OLD_VALUE = Kind(
+    "old-value",
+    Severity.CONSENT,
+    "the variable, secret or file",
+    "A rollback would restore a value that was replaced outside of git, such as a rotated password.",
+    flag="allow_older",
+)
 _WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")
 
 
-def find_refusals(state: State, plan: Plan, variables: Variables, listed: list[Json], restored: Json) -> list[str]:
-    """Return each reason with its remedy. `listed` has the times of the stored variables, and `restored` is the entry
+def check_comebacks(
+    state: State, plan: Plan, variables: Variables, listed: list[Json], restored: Json
+) -> Iterator[Finding]:
+    """Yield what comes back. `listed` has the times of the stored variables, and `restored` is the entry
     of the history that the plan restores."""
     rotated = {
         name: variables[name].value for name in sorted(_find_rotated_variables(listed, restored) & variables.keys())
     }
-    openings = [*guards.warn_of_lost_guards(plan), *public_ports.warn_of_reopened_databases(plan)]
-    found = [
-        f"{text.rstrip('.')}. To keep the access restriction, revert the commit's other changes and deploy."
-        for text in openings
-    ]
+    for opening in (*guards.check_guards(plan), *public_ports.check_reopened_databases(plan)):
+        yield replace(opening, remedy="To keep the access restriction, revert the commit's other changes and deploy.")
     for short, change in plan.services.items():
         present, former = read_both_versions(change, state, plan)
         names = [*_find_values(present, former, variables, restored), *_find_config_values(present, former, rotated)]
         names += _find_secrets(present, former, find_entry(state, short))
-        if names:
-            found.append(
-                f"service {change.name} would get back the replaced value of {', '.join(dict.fromkeys(names))}. "
-                f"To keep the present value, deploy the old files instead, with `swarm deploy --allow-older`."
-            )
-    return [*found, "To restore all of this on purpose, add --allow-older."] if found else []
+        fact = f"service {change.name} would get back the replaced value of {', '.join(dict.fromkeys(names))}"
+        for name in names:
+            yield Finding(OLD_VALUE, name, fact, "To keep the present value, check out the old commit and deploy it.")
 
 
 def _find_values(present: Parts, former: Parts, variables: Variables, restored: Json) -> Iterator[str]:
@@ -71,7 +76,7 @@ def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]
         is_secret = part.startswith("secret ") and sources.get(part) in (inputs.STORED, *outside)
         is_env_file = sources.get(inputs.name_env_part(part)) in outside
         if (is_secret or is_env_file) and former.get(part, text) != text:
-            yield f"the {part}"
+            yield part.partition(" ")[2]
 
 
 def _find_rotated_variables(listed: list[Json], restored: Json) -> set[str]:
@@ -89,7 +94,7 @@ def _find_config_values(present: Parts, former: Parts, rotated: dict[str, str]) 
         entries = read_entries(text) if text.startswith(STAND_IN_HEADER) else {}
         for name, value in rotated.items():
             if (name in entries or (len(value) >= SHORTEST and value in text)) and not _is_tag(value, present):
-                yield f"{name} in the {part}"
+                yield name
 
 
 def _is_tag(value: str, present: Parts) -> bool:

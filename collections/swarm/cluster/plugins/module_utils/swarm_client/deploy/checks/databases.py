@@ -7,7 +7,7 @@ builds, so this check sees each new image before a service changes.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache, partial
 
 from ...api.answers import Json
@@ -15,47 +15,51 @@ from ...api.errors import ApiError, ClientError
 from ...resources.patch import read
 from ...resources.service import IMAGE, Services
 from ...resources.service_values import mode_of
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan
 from ..data import postgres
 from ..data.folder_reading import find_host
 from ..data.postgres import ImageFacts
+from ..desired import Locate
 from ..image.images import list_image_hosts
 from ..state import State
 
-_ADVICE = (
-    "Keep the image, the mount and PGDATA that fit the data, or upgrade as docs/how-to/postgres-upgrade.md shows. If "
-    "this change is intended, use --allow-database-change (allow_database_change in Ansible)."
+DATABASE = Kind(
+    "database",
+    Severity.CONSENT,
+    "the service",
+    "PostgreSQL would start empty, or on the data of another major version.",
+    flag="allow_database_change",
 )
+_ADVICE = "Keep the image, the mount and PGDATA that fit the data, or upgrade as docs/how-to/postgres-upgrade.md shows."
 
 
-def find_refusals(
-    services: Services, state: State, plan: Plan, is_allowed: bool, pull: Callable[[str], None] | None = None
-) -> list[tuple[str, str]]:
-    """Return each refused service with the reason, and add warnings to the plan. `pull` fetches an unknown image."""
-    refusals = []
-    for change in plan.services.values():
-        text, needs_consent = _judge_service(services, state, plan, change, pull)
-        if needs_consent and not is_allowed:
-            refusals.append((change.short, f"{text}. {_ADVICE}"))
+def check_databases(
+    services: Services, state: State, plan: Plan, at: Locate, pull: Callable[[str], None] | None = None
+) -> Iterator[Finding]:
+    """Yield the services whose server and data may not fit. `pull` fetches an unknown image."""
+    for short, change in plan.services.items():
+        text, severity = _judge_service(services, state, plan, change, pull)
+        if severity is Severity.CONSENT:
+            yield Finding(DATABASE, short, at(short, "Image", text), _ADVICE)
         elif text:
-            plan.warnings.append(f"service {change.name}: {text}")
-    return refusals
+            yield Finding(DATABASE, short, text, "", severity)
 
 
 def _judge_service(
     services: Services, state: State, plan: Plan, change: DeclareService, pull: Callable[[str], None] | None
-) -> tuple[str, bool]:
+) -> tuple[str, Severity]:
     former = read(change.current or state.departed.get(change.name), "Spec")
     specs = [former, change.spec] if former else [change.spec]
     has_storage = any(any(postgres.locate_mounts(spec).values()) for spec in specs)
     is_same = former and _list_inputs(former) == _list_inputs(change.spec)
     is_unbuilt = change.short in state.images and not state.images[change.short].reference
     if not has_storage or is_same or is_unbuilt or mode_of(change.spec).endswith("-job"):
-        return "", False
+        return "", Severity.NOTE
     reference = read(change.spec, IMAGE)
     image = _read_image(services, state, reference)
     if image and not postgres.describe_server(change.spec, image):
-        return "", False
+        return "", Severity.NOTE
     former_image = _read_image(services, state, read(former, IMAGE)) if former else None
     old = postgres.describe_server(former, former_image) if former_image else None
     if old and not image and pull:
@@ -63,11 +67,12 @@ def _judge_service(
             pull(reference)
         image = _read_image(services, state, reference)
     if old and not image:
-        plan.notes.append(f"The PostgreSQL version of {change.short} is not checked until a host has its new image.")
+        return f"The PostgreSQL version of {change.short} is not checked until a host has its new image.", Severity.NOTE
     new = postgres.describe_server(change.spec, image, change.short in plan.unread) if image else None
     if new is None:
-        return "", False
-    return postgres.judge_change(old, new, specs, cache(partial(_read_volume, services, state)))
+        return "", Severity.NOTE
+    text, needs_consent = postgres.judge_change(old, new, specs, cache(partial(_read_volume, services, state)))
+    return (text, Severity.CONSENT) if needs_consent else (text and f"service {change.name}: {text}", Severity.WARNING)
 
 
 def _list_inputs(spec: Json) -> list[object]:

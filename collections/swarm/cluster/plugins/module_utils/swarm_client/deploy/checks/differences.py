@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ...api.answers import Json
-from ...resources import inputs, repositories
+from ...resources import blobs, inputs, repositories
 from ...resources.inputs import CHECKOUT, NOWHERE, PROJECT
-from ..changes import Plan
+from ..changes import CreateBlob, Plan
 from ..desired import Desired, Use
 from ..state import State
 from .ancestry import COMPLETE
@@ -62,10 +62,15 @@ def read_sources(entry: Json) -> dict[str, str]:
     return sources
 
 
+def is_clean(entry: Json) -> bool:
+    """Return whether an origin or an entry is a commit without changes."""
+    commit = repositories.read_commit(entry)
+    return bool(commit) and entry["Commit"].split(" ")[0] == commit
+
+
 def is_same_commit(origin: Json, entry: Json) -> bool:
     """Return whether both are one commit without changes."""
-    commit = repositories.read_commit(origin)
-    return bool(commit) and all(it.get("Commit", "").split(" ")[0] == commit for it in (origin, entry))
+    return is_clean(origin) and is_clean(entry) and repositories.read_commit(origin) == repositories.read_commit(entry)
 
 
 class Comparison:
@@ -113,7 +118,7 @@ class Comparison:
                 differs = old != new and not has_same_value(use["value"], old, new)
             else:
                 differs = before not in ("", NOWHERE) and name not in self._staying and not self._has_moved(use, new)
-                is_certain &= bool(self._leaving) and (part in self._blobs or not part.startswith("secret "))
+                is_certain &= bool(self._leaving) and (bool(self._blobs) or not part.startswith("secret "))
             if differs:
                 yield Difference(name, short, part, before, self._ours.get(name, NOWHERE), entry, is_certain)
 
@@ -121,6 +126,10 @@ class Comparison:
         """Return whether a new part gets the value of a removed part. A removed part of the same name decides."""
         if use["part"].startswith(("file ", "mount ")) and not planned:
             return True  # another part carries it
+        for new in self._plan.changes:
+            if isinstance(new, CreateBlob) and (new.kind, new.name) == ("secret", planned):
+                deployed = self._state.blobs["secret"].values()
+                return any(blobs.compare("secret", it, new.wanted.data) == blobs.SAME for it in deployed)
         texts = [text for part, text in self._leaving if part == use["part"] and " " in part]
         if not texts:
             kept = {pair for _deployed, parts in self._versions.values() for pair in parts.items() if " " in pair[0]}

@@ -9,12 +9,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from ...resources.service_values import image_name
-from ..changes import Plan
+from ...rules.findings import Finding
+from ..changes import INVALID, Plan
 from ..desired import Desired
 from ..state import State, list_mounts
 
 
-def find_refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
+def check_former_name(desired: Desired, state: State, plan: Plan) -> list[Finding]:
     """Return one refusal, which names each line whose deployed value would change."""
     if not desired.former_values:
         return []
@@ -29,7 +30,7 @@ def find_refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
         f"place. To keep its data and names, write {former!r} in these lines. To change the values, deploy once with "
         f"COMPOSE_PROJECT_NAME={name} in the environment (env in Ansible)."
     )
-    return [*places, advice]
+    return [Finding(INVALID, "COMPOSE_PROJECT_NAME", "\n".join(places), advice)]
 
 
 def _find_lost_values(desired: Desired, state: State, plan: Plan) -> set[str]:

@@ -7,20 +7,38 @@ to this run, or an edit in a checkout that agreed with the stack before.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from ...api.answers import Json
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
+from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import Plan, Remove
-from ..desired import ALLOW_EMPTY, ALLOW_LOCAL, Desired, Options
+from ..data.gaps import MISSING
+from ..data.merges import format_paths, list_volume_users
+from ..data.project_folders import MOST_NAMED, format_folder
+from ..desired import Desired
 from ..state import State
 from ..traffic import guards
-from .differences import Comparison, Difference, find_entry, is_same_commit, read_sources
+from .differences import Comparison, Difference, find_entry, is_clean, is_same_commit, read_sources
+from .emptied import EMPTIED
 from .spec_parts import read_settings
 
+LOCAL = Kind(
+    "local",
+    Severity.CONSENT,
+    "the variable or file",
+    "A value or file that only this checkout has would replace one that another machine has deployed.",
+    flag="allow_local",
+)
+DELETE = Kind(
+    "delete",
+    Severity.CONSENT,
+    "the folder",
+    "A writable folder would lose files, such as uploads, that another machine has sent from outside of git.",
+)
 MOST_CHECKOUTS = 20
 _REACH = ("label swarm.http.", "label swarm.publish.", "ports")
 """The parts that decide who reaches a service."""
@@ -29,29 +47,42 @@ ReadKept = Callable[[Json], dict[str, Json]]
 """Returns the services of a kept deployment, by name."""
 
 
-def find_refusals(desired: Desired, state: State, options: Options, plan: Plan, read_kept: ReadKept) -> list[str]:
-    """Return each reason with its remedy. A reason that the user has allowed becomes a warning."""
-    origin = options.origin
-    if desired.stack_file or "Inputs" not in origin or not repositories.is_same(origin, state.history):
-        return []
-    allowed = {ALLOW_EMPTY: options.allow_empty, ALLOW_LOCAL: options.allow_local, "": True}
-    refusals = []
-    reasons = [*_compare_files(origin, state, plan), *_compare_values(desired, origin, state, plan, read_kept)]
-    reasons += [*_compare_profiles(desired, origin, state, plan), *_find_uncommitted_changes(origin, state, plan)]
-    if origin.get("Converted") and plan.services:
-        plan.warnings.append(
-            f"this checkout has CRLF line ends in {join_names(origin['Converted'])}, but git has LF. "
-            f"A script with CRLF "
-            f"does not start. Commit `* text=auto eol=lf` in .gitattributes, and clone again."
+def check_machine(desired: Desired, state: State, plan: Plan, origin: Json, read_kept: ReadKept) -> Iterator[Finding]:
+    """Yield what changes only because of this machine."""
+    if "Inputs" not in origin:
+        return
+    yield from _find_deleted_files(desired, origin, state)
+    if not repositories.is_same(origin, state.history):
+        return
+    yield from _compare_files(origin, state, plan)
+    yield from _compare_values(desired, origin, state, plan, read_kept)
+    yield from _compare_profiles(desired, origin, state, plan)
+    yield from _find_uncommitted_changes(origin, state, plan)
+    for path in origin.get("Converted", ())[:1] if plan.services else ():
+        fact = f"this checkout has CRLF line ends in {join_names(origin['Converted'])}, but git has LF"
+        remedy = "A script with CRLF does not start. Commit `* text=auto eol=lf` in .gitattributes, and clone again."
+        yield Finding(LOCAL, path, fact, remedy, Severity.WARNING)
+
+
+def _find_deleted_files(desired: Desired, origin: Json, state: State) -> Iterator[Finding]:
+    """Yield each merged folder that loses files which may exist nowhere else. A failed deployment has merged too."""
+    for folder in desired.folders:
+        files, path = state.volume_files.get(folder["volume"]), folder["path"]
+        if not files or not files.removed:
+            continue
+        first = min(find_entry(state, it).get("Number", 0) for it in list_volume_users(folder["volume"], desired))
+        senders = [it for it in state.history if it["Number"] >= first and it["Result"] != "removed"]
+        untracked = [
+            it for it in senders if not is_clean(it) and read_sources(it).get(inputs.name_folder(path)) != PROJECT
+        ]
+        if senders and all(_has_deployed_last(origin, it) for it in untracked):
+            continue
+        fact = (
+            f"{folder['place']}: another machine has sent files that git does not track to {format_folder(path)}, and "
+            f"this deployment would delete {format_paths(path, files.removed, MOST_NAMED)}"
         )
-    for fact, remedy, flag in dict.fromkeys(reasons):
-        if allowed[flag]:
-            plan.warnings.append(fact)
-        else:
-            refusals.append(f"{fact}. {remedy} If the change is intended, deploy with {flag}.")
-    lacking = tuple(f": {name} is empty or not set" for name in re.findall(r" got (\w+) from ", " ".join(refusals)))
-    plan.warnings[:] = [text for text in plan.warnings if not text.partition(", so its default")[0].endswith(lacking)]
-    return refusals
+        remedy = f"To keep the files, label the service `swarm.volumes.data: {format_folder(path)}`."
+        yield Finding(DELETE, format_folder(path), fact, remedy)
 
 
 def record_inputs(desired: Desired, state: State, origin: Json, plan: Plan) -> tuple[Json | None, bool]:
@@ -89,19 +120,19 @@ def _describe_entry(entry: Json) -> str:
     return f"deployment {entry['Number']}" + (f" by {entry['User']}" if entry["User"] else "")
 
 
-def _compare_files(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
-    """Yield the fact, the remedy and the flag for each compose file that only one of two deployments reads."""
+def _compare_files(origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield each compose file that only one of two deployments reads."""
     removed = [state.to_short_name(it.name) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"]
     for entry in (find_entry(state, short) for short in (*plan.services, *removed)):
         if entry.get("Inputs"):
             yield from _compare_files_with(entry, origin)
         elif is_same_commit(origin, entry):  # an older release has recorded no files
-            for loss in guards.warn_of_lost_guards(plan):
-                fact = f"{loss}, although {_describe_entry(entry)} had the same commit"
-                yield fact, "Use the compose files and variables of that deployment.", ALLOW_EMPTY
+            for loss in guards.check_guards(plan):
+                fact = f"{loss.fact}, although {_describe_entry(entry)} had the same commit"
+                yield Finding(MISSING, loss.subject, fact, "Use the compose files and variables of that deployment.")
 
 
-def _compare_files_with(entry: Json, origin: Json) -> Iterator[tuple[str, str, str]]:
+def _compare_files_with(entry: Json, origin: Json) -> Iterator[Finding]:
     ours, theirs, last = origin["Inputs"], entry["Inputs"], _describe_entry(entry)
     has_agreed, is_same_way = _has_agreed(origin, entry), ours["ChosenBy"] == theirs["ChosenBy"]
     if has_agreed and (is_same_way or theirs["ChosenBy"] == PROJECT):  # the user has chosen, and not forgotten
@@ -112,11 +143,11 @@ def _compare_files_with(entry: Json, origin: Json) -> Iterator[tuple[str, str, s
         is_dropped = not is_here or (is_same_way and ours["ChosenBy"] == PROJECT)
         if path not in origin["Files"] and not (source == PROJECT and is_dropped):
             remedy = naming if is_here else "Commit that file, or copy it to this machine."
-            yield f"{last} used {path}, and the services would lose its settings", remedy, ALLOW_EMPTY
+            yield Finding(MISSING, path, f"{last} used {path}, and the services would lose its settings", remedy)
     for path, source in ours["Files"].items():
         is_local = ours["ChosenBy"] == CHECKOUT or (ours["ChosenBy"], source) == (PROJECT, CHECKOUT)
         if path not in theirs["Files"] and is_local and not has_agreed:
-            yield f"only this checkout adds {path}, which {last} did not use", naming, ALLOW_LOCAL
+            yield Finding(LOCAL, path, f"only this checkout adds {path}, which {last} did not use", naming)
 
 
 def _list_inactive_services(desired: Desired, state: State) -> list[str]:
@@ -124,7 +155,7 @@ def _list_inactive_services(desired: Desired, state: State) -> list[str]:
     return [] if desired.named else [short for short in desired.inactive if state.find_service(short)]
 
 
-def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield a reason for each service that would stay behind because this run lacks COMPOSE_PROFILES."""
     for short in _list_inactive_services(desired, state):
         entry = find_entry(state, short)
@@ -135,17 +166,20 @@ def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) 
                 f"update {short}"
             )
             remedy = "Name the profile in COMPOSE_PROFILES or with --profile (profiles in Ansible)."
-            yield fact, remedy, ALLOW_EMPTY if plan.services else ""
+            yield Finding(MISSING, short, fact, remedy, None if plan.services else Severity.WARNING)
         elif plan.services:
-            plan.notes.append(f"Service {short} is in no active profile, so it stays as it is.")
+            yield Finding(
+                MISSING, short, f"Service {short} is in no active profile, so it stays as it is.", "", Severity.NOTE
+            )
 
 
-def _find_uncommitted_changes(origin: Json, state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+def _find_uncommitted_changes(origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield a warning for another checkout's uncommitted changes. They may have been committed since."""
     for entry in (find_entry(state, short) for short, change in plan.services.items() if change.current):
         is_dirty = entry.get("Commit", "").split(" ")[0].endswith("-dirty")
         if is_dirty and entry.get("Inputs") and not _has_deployed_last(origin, entry):
-            yield f"{_describe_entry(entry)} had uncommitted changes; those that this checkout lacks are undone", "", ""
+            fact = f"{_describe_entry(entry)} had uncommitted changes; those that this checkout lacks are undone"
+            yield Finding(MISSING, entry["Commit"], fact).to_warning()
 
 
 def _is_lacking(difference: Difference, origin: Json) -> bool:
@@ -182,22 +216,21 @@ def _was_changed_by_hand(difference: Difference, state: State, plan: Plan, kept:
     return given == planned != running
 
 
-def _compare_values(
-    desired: Desired, origin: Json, state: State, plan: Plan, read_kept: ReadKept
-) -> Iterator[tuple[str, str, str]]:
-    """Yield the fact, the remedy and the flag for each input. A fact without a flag is only a warning."""
-    places: dict[tuple[str, str, str], list[str]] = {}
+def _compare_values(desired: Desired, origin: Json, state: State, plan: Plan, read_kept: ReadKept) -> Iterator[Finding]:
+    """Yield each input that differs, with all the parts that it changes."""
+    places: dict[Finding, list[str]] = {}
+    emptied = {it.subject for it in plan.findings if it.kind is EMPTIED and it.stops}
     kept: dict[str, Json] = {}
     for difference in Comparison(desired, origin, state, plan).find_differences():
-        is_told = difference.now == NOWHERE and inputs.split_entry(difference.name)[0] in plan.lost_variables
+        is_told = inputs.name_subject(difference.name) in emptied
         if is_told or not (reason := _explain_difference(difference, origin)):
             continue
         if not kept and state.history[-1]["Kept"]:
             kept = read_kept(state.history[-1])
         if not _was_changed_by_hand(difference, state, plan, kept):
             places.setdefault(reason, []).append(f"the {difference.part} of {difference.service}")
-    for (fact, remedy, flag), parts in places.items():
-        yield f"{fact} {', '.join(dict.fromkeys(parts))}", remedy, flag
+    for finding, parts in places.items():
+        yield replace(finding, fact=f"{finding.fact} {', '.join(dict.fromkeys(parts))}")
 
 
 def _choose_remedy(difference: Difference, origin: Json) -> str:
@@ -219,8 +252,8 @@ def _choose_remedy(difference: Difference, origin: Json) -> str:
     return f"Run `swarm env import {file or '.env'}` on a machine that has the correct file, or `{command}`."
 
 
-def _explain_difference(difference: Difference, origin: Json) -> tuple[str, str, str] | None:
-    name, last = difference.name, _describe_entry(difference.entry)
+def _explain_difference(difference: Difference, origin: Json) -> Finding | None:
+    name, subject, last = difference.name, inputs.name_subject(difference.name), _describe_entry(difference.entry)
     (variable, file), remedy = inputs.split_entry(name), _choose_remedy(difference, origin)
     if file and not inputs.is_variable(name):
         name = f"a setting in {file}"
@@ -228,9 +261,17 @@ def _explain_difference(difference: Difference, origin: Json) -> tuple[str, str,
         place = _PLACES.get(difference.before, "its machine")
         if difference.before == CHECKOUT and inputs.is_variable(difference.name):
             name, place = variable, f"its {file or '.env'}"
-        return f"{last} got {name} from {place}, but this run lacks it, which changes", remedy, ALLOW_EMPTY
+        return Finding(
+            EMPTIED, subject, f"{last} got {name} from {place}, but this run lacks it, which changes", remedy
+        )
+    if difference.now == NOWHERE and difference.before in (ENVIRONMENT, STORED) and not file:
+        return Finding(
+            EMPTIED, subject, f"{name} is empty or not set, so its default replaces another value in"
+        ).to_warning()
     if not _is_foreign(difference, origin):
         return None
     if not difference.is_certain:
-        return f"{name} comes from this checkout, and {last} may have had another value for", "", ""
-    return f"{name} is not in git, and differs from what is deployed, which changes", remedy, ALLOW_LOCAL
+        return Finding(
+            LOCAL, subject, f"{name} comes from this checkout, and {last} may have had another value for"
+        ).to_warning()
+    return Finding(LOCAL, subject, f"{name} is not in git, and differs from what is deployed, which changes", remedy)

@@ -7,20 +7,29 @@ No I/O.
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from itertools import product
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import is_system_path
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..data.storage import find_named_host
-from ..desired import RUN_OF, Desired, Options
+from ..desired import RUN_OF, Desired
 from ..state import State, list_mounts
 
+ALIAS = Kind(
+    "alias", Severity.CONSENT, "NETWORK:NAME", "A DNS name would also lead to another stack.", flag="take_over"
+)
+PATH = Kind(
+    "path", Severity.CONSENT, "the path", "A service of another stack writes to the same path.", flag="take_over"
+)
 
-def review_neighbours(desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """Add the refusals and warnings to a finished plan."""
+
+def check_neighbours(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield the shared names and paths of a finished plan."""
     others = _list_other_services(state)
     changes = plan.services
     specs = {
@@ -28,12 +37,12 @@ def review_neighbours(desired: Desired, state: State, options: Options, plan: Pl
     }
     for name, entry in {entry["name"]: entry for entry in desired.networks.values()}.items():
         if name in state.networks:
-            _review_network(entry, specs, others, desired, state, options, plan)
+            yield from _check_network(entry, specs, others, desired, state)
     for short, spec in specs.items():
-        _review_paths(short, spec, others, desired, state, options, plan)
+        yield from _check_paths(short, spec, others, desired, state)
 
 
-def review_restored_names(state: State, plan: Plan) -> None:
+def check_restored_names(state: State, plan: Plan) -> Iterator[Finding]:
     """Refuse a rollback that gives two stacks the same alias on a network. Only warn if neither owns the network."""
     others = _list_other_services(state)
     for (name, network), (short, change) in product(state.networks.items(), plan.services.items()):
@@ -42,9 +51,10 @@ def review_restored_names(state: State, plan: Plan) -> None:
             if shared := new & _read_aliases(other, network):
                 text = f"service {short}: {_describe_clash(name, min(shared), other['Name'])}"
                 if labels_of(network).get(NAMESPACE) in (state.stack, labels_of(other)[NAMESPACE]):
-                    plan.refusals.append(f"{text} Take that service off the network, or deploy the files instead.")
+                    remedy = "Take that service off the network, or deploy the files instead."
+                    yield Finding(ALIAS, f"{name}:{min(shared)}", text, remedy, Severity.ERROR)
                 else:
-                    plan.warnings.append(text)
+                    yield Finding(ALIAS, f"{name}:{min(shared)}", text).to_warning()
 
 
 def _list_other_services(state: State) -> list[Json]:
@@ -62,32 +72,24 @@ def _describe_clash(network: str, name: str, services: str) -> str:
     )
 
 
-def describe_unchecked_paths(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """Return a warning for each new writable path. An access key cannot check it against other stacks' services."""
-    found = []
+def find_unchecked_paths(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield a warning for each new writable path. An access key cannot check it against other stacks' services."""
     for short, change in plan.services.items():
         before = state.find_spec(short)
         for _server, path, _target in sorted(_list_writable_paths(change.spec) - _list_writable_paths(before)):
             text = f"an access key cannot check whether another stack writes to {path}"
-            found.append(desired.prefix_place(short, "Mounts", text))
-    return found
+            yield Finding(PATH, path, desired.prefix_place(short, "Mounts", text)).to_warning()
 
 
-def _review_network(
-    entry: Json,
-    specs: dict[str, Json],
-    others: list[Json],
-    desired: Desired,
-    state: State,
-    options: Options,
-    plan: Plan,
-) -> None:
+def _check_network(
+    entry: Json, specs: dict[str, Json], others: list[Json], desired: Desired, state: State
+) -> Iterator[Finding]:
     name, network = entry["name"], state.networks[entry["name"]]
     owner = labels_of(network).get(NAMESPACE, desired.name)
     is_borrowed = owner != desired.name and not entry["external"] and not desired.stack_file
-    is_guarded = state.is_own(network) and not options.take_over and not desired.stack_file
+    is_guarded = state.is_own(network) and not desired.stack_file
     if is_borrowed and not any(_read_aliases(state.find_spec(short), network) for short in specs):
-        plan.notes.append(f"Network {name} belongs to stack {owner}. This stack joins it.")
+        yield Finding(ALIAS, name, f"Network {name} belongs to stack {owner}. This stack joins it.", "", Severity.NOTE)
     for short, spec in specs.items():
         aliases = _read_aliases(spec, network)
         rivals = {other["Name"]: common for other in others if (common := aliases & _read_aliases(other, network))}
@@ -95,20 +97,18 @@ def _review_network(
             continue
         shared, services = set().union(*rivals.values()), ", ".join(sorted(rivals))
         if (is_borrowed or is_guarded) and (new := shared - _read_aliases(state.find_spec(short), network)):
-            remedy = (
-                "Give the network another name. To join it anyway, declare it with external: true."
-                if is_borrowed
-                else "Rename one of the services, or remove the other service from the network. To share the name, "
-                "deploy once with --take-over (take_over in Ansible)."
-            )
-            text = f"{_describe_clash(name, min(new), services)} {remedy}"
-            plan.refusals.append(desired.prefix_place(short, "Networks", text))
+            remedy = "Rename one of the services, or remove the other service from the network."
+            if is_borrowed:
+                remedy = "Give the network another name. To join it anyway, declare it with external: true."
+            for alias in sorted(new):
+                fact = desired.prefix_place(short, "Networks", _describe_clash(name, alias, services))
+                yield Finding(ALIAS, f"{name}:{alias}", fact, remedy, Severity.ERROR if is_borrowed else None)
         else:
             text = (
                 f"on network {name}, the name {min(shared)} also resolves to service {services}. Clients there reach "
                 f"either service, unless they use the name {desired.to_full_name(short)}."
             )
-            plan.warnings.append(desired.prefix_place(short, "Networks", text))
+            yield Finding(ALIAS, f"{name}:{min(shared)}", desired.prefix_place(short, "Networks", text)).to_warning()
 
 
 def _read_aliases(spec: Json | None, network: Json) -> set[str]:
@@ -116,9 +116,7 @@ def _read_aliases(spec: Json | None, network: Json) -> set[str]:
     return {alias for it in joined for alias in it.get("Aliases") or []}
 
 
-def _review_paths(
-    short: str, spec: Json, others: list[Json], desired: Desired, state: State, options: Options, plan: Plan
-) -> None:
+def _check_paths(short: str, spec: Json, others: list[Json], desired: Desired, state: State) -> Iterator[Finding]:
     """Refuse or warn if a service writes to the same path as a service of another stack.
 
     Different programs often share a folder on purpose, so they get one warning. A service of the same name is most
@@ -131,18 +129,13 @@ def _review_paths(
             server, path, _target = place
             if (is_apart and not server) or (place in before and not is_twin):
                 continue
-            if is_twin and place not in before and not options.take_over and not desired.stack_file:
-                text = (
-                    f"the service would write to {path}, as service {other['Name']} does. Give it another path. If "
-                    "both should write there, deploy once with --take-over (take_over in Ansible)."
-                )
-                plan.refusals.append(desired.prefix_place(short, "Mounts", text))
+            fact = desired.prefix_place(
+                short, "Mounts", f"the service writes to {path}, as service {other['Name']} does"
+            )
+            if is_twin and place not in before and not desired.stack_file:
+                yield Finding(PATH, path, fact, "Give it another path.")
             else:
-                plan.warnings.append(
-                    desired.prefix_place(
-                        short, "Mounts", f"the service writes to {path}, as service {other['Name']} does"
-                    )
-                )
+                yield Finding(PATH, path, fact).to_warning()
 
 
 def _read_fixed_host(spec: Json) -> str:

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources import repositories, volumes
 from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
-from ..changes import Plan
-from ..desired import Desired, Options
-from ..state import State, list_mounts
+from ...rules.findings import Finding, Kind, Severity
+from ..changes import INVALID
+from ..desired import Desired
+from ..state import SLOT, State, list_mounts
 
-_SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
+PROJECT = Kind(
+    "project", Severity.CONSENT, "the stack", "The stack is from another repository or folder.", flag="take_over"
+)
+VOLUME = Kind("volume", Severity.CONSENT, "the volume", "The volume belongs to another stack.", flag="take_over")
 _UNIQUE = re.compile(r"\.Service\.|\.Task\.(ID|Name)")  # templates that give each stack other names
 
 
@@ -21,42 +26,36 @@ def is_declared(mount: Json) -> bool:
     return mount["type"] == "volume" and bool(mount.get("source")) and "labels" in mount
 
 
-def review_ownership(desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """Add the refusals for a stack of another project, and for other stacks' services and volumes."""
-    if mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history):
-        if options.take_over:
-            is_forgotten = not repositories.is_known(repositories.choose_next_source(options.origin, state.history))
-            then = " From now on, the stack accepts files from anywhere." if is_forgotten else ""
-            plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.{then}")
-        elif options.origin.get("GitError"):
-            plan.refusals.append(mismatch)
-        else:
-            plan.refusals.append(
-                f"{mismatch}. Give this project another name. If it should replace the stack's services and get "
-                f"their data, deploy with --take-over (take_over in Ansible)."
-            )
-    elif error := options.origin.get("GitError"):
-        plan.warnings.append(f"the history will lack the repository and the commit, because {error}")
-    elif commit := repositories.find_unknown_commit(options.origin, state.history):
-        plan.warnings.append(
-            f"stack {desired.name} was deployed from commit {commit}, which these files do not descend from. If it is "
-            f"another project's stack, give this project another name."
-        )
-    review_objects(desired, state, plan, options)
+def check_project(desired: Desired, state: State, origin: Json) -> Iterator[Finding]:
+    """Yield a finding if the stack may be another project's."""
+    name, error = desired.name, origin.get("GitError")
+    if mismatch := repositories.describe_mismatch(name, origin, state.history):
+        fact = f"{mismatch}. These files take over the stack's services and data."
+        if not repositories.is_known(repositories.choose_next_source(origin, state.history)):
+            fact += " The stack then accepts files from anywhere."
+        yield Finding(PROJECT, name, fact, "" if error else "Give this project another name.")
+    elif error:
+        yield Finding(
+            PROJECT, name, f"the history will lack the repository and the commit, because {error}"
+        ).to_warning()
+    elif commit := repositories.find_unknown_commit(origin, state.history):
+        fact = f"stack {name} was deployed from commit {commit}, which these files do not descend from"
+        remedy = "If it is another project's stack, give this project another name."
+        yield Finding(PROJECT, name, fact, remedy, Severity.WARNING)
 
 
-def review_objects(desired: Desired, state: State, plan: Plan, options: Options) -> None:
-    """Add the refusals for other stacks' services and volumes."""
+def check_objects(desired: Desired, state: State, uses_key: bool = False) -> Iterator[Finding]:
+    """Yield the services and volumes that belong to other stacks."""
     for short, given in desired.services.items():
         if (stack := labels_of(state.find_service(short) or {}).get(NAMESPACE, desired.name)) != desired.name:
             text = f"service {desired.to_full_name(short)} belongs to stack {stack}; rename the service or the project"
-            plan.refusals.append(desired.prefix_place(short, "", text))
+            yield Finding(INVALID, short, desired.prefix_place(short, "", text))
         for name in dict.fromkeys(mount["source"] for mount in given["mounts"] if is_declared(mount)):
             if not _UNIQUE.search(name):
-                _review_volume(short, name, desired, state, options, plan)
+                yield from _check_volume(short, name, desired, state, uses_key)
 
 
-def _review_volume(short: str, name: str, desired: Desired, state: State, options: Options, plan: Plan) -> None:
+def _check_volume(short: str, name: str, desired: Desired, state: State, uses_key: bool) -> Iterator[Finding]:
     """Refuse or warn if a volume belongs to another stack.
 
     A volume whose creator has left it may have been taken over, so the stacks that use it now count too."""
@@ -69,27 +68,26 @@ def _review_volume(short: str, name: str, desired: Desired, state: State, option
     if (creator == desired.name and (is_mounted or only_guests)) or (not users and (is_mounted or was_mounted)):
         return
     owner = min(users) if users and creator not in users else creator
-    fact = f"volume {name} belongs to stack {owner}"
+    fact = desired.prefix_place(short, "Mounts", f"volume {name} belongs to stack {owner}")
     advice = (
         "Rename the volume to give this stack its own volume. To use the same data, declare it with external: true."
     )
     is_shared = desired.services[short]["labels"].get(volumes.LABEL) == volumes.SHARED
     if users and (is_shared or is_mounted):  # a stack that has it already stays updatable
-        plan.warnings.append(desired.prefix_place(short, "Mounts", f"{fact}, and both stacks use its data. {advice}"))
+        yield Finding(VOLUME, name, f"{fact}, and both stacks use its data", advice, Severity.WARNING)
     elif users:
-        plan.refusals.append(desired.prefix_place(short, "Mounts", f"{fact}. {advice}"))
-    elif options.uses_key and not is_shared and creator != desired.name:
-        text = f"{fact}, and an access key cannot see whether that stack still uses it. {advice}"
-        plan.refusals.append(desired.prefix_place(short, "Mounts", text))
-    elif is_shared or options.take_over:
-        plan.warnings.append(desired.prefix_place(short, "Mounts", f"{fact}. This stack gets its data."))
+        yield Finding(VOLUME, name, fact, advice, Severity.ERROR)
+    elif is_shared:
+        yield Finding(VOLUME, name, f"{fact}. This stack gets its data.").to_warning()
+    elif uses_key and creator != desired.name:
+        fact += ", and an access key cannot see whether that stack still uses it"
+        yield Finding(VOLUME, name, fact, advice, Severity.ERROR)
     else:
-        renamed = "If this stack replaces the other stack, deploy once with --take-over (take_over in Ansible)."
-        plan.refusals.append(desired.prefix_place(short, "Mounts", f"{fact}. {advice} {renamed}"))
+        yield Finding(VOLUME, name, fact, advice)
 
 
 def _find_mounts(service: Json, name: str) -> list[Json]:
-    return [it for it in list_mounts(service["Spec"]) if _SLOT.sub("1", it.get("Source", "")) == _SLOT.sub("1", name)]
+    return [it for it in list_mounts(service["Spec"]) if SLOT.sub("1", it.get("Source", "")) == SLOT.sub("1", name)]
 
 
 def _find_defining_stacks(service: Json, name: str) -> set[str]:
@@ -100,7 +98,7 @@ def _find_defining_stacks(service: Json, name: str) -> set[str]:
 
 def _find_owner(name: str, state: State) -> str:
     """Return the stack that created the volume, or else a stack that defines it, or else this stack."""
-    first = _SLOT.sub("1", name)
+    first = SLOT.sub("1", name)
     creator = next((it.get("Stack") for it in state.volumes if it["Name"] == first), state.volume_stacks.get(name))
     if creator:
         return str(creator)

@@ -14,7 +14,8 @@ from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...rules import keep_rules
 from ...rules.backup_choice import TOGETHER_LEVEL
-from ..changes import BackUp, DeclareService, Plan
+from ...rules.findings import Finding
+from ..changes import INVALID, BackUp, DeclareService, Plan
 from ..desired import Desired
 from ..state import SLOT, State, list_mounts
 from .kept_folders import FOLDER
@@ -41,7 +42,7 @@ def plan_backups(
         unknown = [name for name in named if name not in (*desired.services, *desired.inactive)]
         if unknown and short in desired.services:
             text = f"label {BEFORE}: the project has no service {unknown[0]!r}; it has {', '.join(desired.services)}"
-            plan.refusals.append(desired.prefix_place(short, "Labels", text))
+            plan.findings.append(Finding(INVALID, short, desired.prefix_place(short, "Labels", text)))
         due = tuple(name for name in named if name in declared and _starts_tasks(declared[name]))
         if not due:
             continue
@@ -59,7 +60,7 @@ def plan_backups(
                 f"volume {names[0]} has data, but gets its backup labels only after {due[0]} has changed. "
                 f"Deploy the backup labels first, without a change of {due[0]}."
             )
-            plan.refusals.append(desired.prefix_place(short, "Labels", text))
+            plan.findings.append(Finding(INVALID, short, desired.prefix_place(short, "Labels", text)))
     return backups, needs
 
 
@@ -136,11 +137,11 @@ def _has_backups(short: str, names: tuple[str, ...], state: State) -> bool:
     return REPOSITORY in labels_of(spec) and managed.issuperset(names)
 
 
-def reject_stack_file_backups(desired: Desired) -> list[str]:
+def reject_stack_file_backups(desired: Desired) -> list[Finding]:
     """Return a refusal for each service with the label BEFORE, because a stack file changes all services at once."""
     text = f"label {BEFORE} needs `swarm deploy`, or swarm_stack with mode: compose"
     labelled = [short for short, given in desired.services.items() if BEFORE in (given.get("labels") or {})]
-    return [f"service {desired.to_full_name(short)}: {text}" for short in labelled]
+    return [Finding(INVALID, short, f"service {desired.to_full_name(short)}: {text}") for short in labelled]
 
 
 def list_finished_backups(entry: Json) -> list[Json]:

@@ -7,22 +7,43 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources.patch import read
+from ...resources.service import IMAGE
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
-from ..desired import ALLOW_EMPTY, Desired, Gap, Options
+from ..desired import Desired, Gap
 from ..state import FILES, NO_FILES, SLOT, State, list_mounts
 from .project_folders import CONTENT, PATH, parse_files_version, read_mount_labels
 
+MISSING = Kind(
+    "missing",
+    Severity.CONSENT,
+    "the path or service",
+    "This machine lacks a deployed folder, compose file, profile, submodule or Git LFS file.",
+    flag="allow_empty",
+)
+NEW_VOLUME = Kind(
+    "new-volume",
+    Severity.CONSENT,
+    "the new volume or path",
+    "A mount would switch from a volume with data to a new place, as after a rename or a typo.",
+    flag="allow_empty",
+)
 
-def review_gaps(desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """Refuse a mount that lacks files here, if it would replace deployed ones. It needs the planned services."""
+
+def check_gaps(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield the mounts and builds that lack files here. They only warn if they replace nothing that is deployed."""
     for gap in desired.gaps:
-        if _replaces_files(gap, state, plan) and not options.allow_empty:
-            advice = f"It would replace deployed files; to allow that, deploy with {ALLOW_EMPTY}."
-            plan.refusals.append(f"{gap['place']}: {gap['text']}. {advice}")
+        fact = f"{gap['place']}: {gap['text']}"
+        if _replaces_files(gap, state, plan):
+            yield Finding(MISSING, gap["path"], f"{fact}. It would replace deployed files")
         elif gap["is_odd"]:
-            plan.warnings.append(f"{gap['place']}: {gap['text']}")
-    if not options.allow_empty:
-        plan.refusals += _reject_empty_successors(desired, state)
+            yield Finding(MISSING, gap["path"], fact).to_warning()
+    for short, step in desired.steps.items():
+        deployed = read(state.find_spec(short), IMAGE)
+        for path, text in desired.builds[step["build"]].get("placeholders", {}).items() if step["build"] else ():
+            finding = Finding(MISSING, path, desired.prefix_place(short, "", text))
+            yield finding if deployed and deployed != state.images[short].reference else finding.to_warning()
+    yield from _reject_empty_successors(desired, state)
 
 
 def _find_former_spec(short: str, state: State) -> Json | None:
@@ -60,7 +81,7 @@ def _locate_mount(mount: Json) -> str:
     return _format_place(mount.get("Source"), read(mount, "VolumeOptions.Subpath"))
 
 
-def _reject_empty_successors(desired: Desired, state: State) -> Iterator[str]:
+def _reject_empty_successors(desired: Desired, state: State) -> Iterator[Finding]:
     """Yield a refusal for each mount that would switch from its data to a new place, as after a rename or a typo."""
     volumes = {volume["Name"] for volume in state.volumes}
     in_use = {_locate_mount(mount) for service in state.services.values() for mount in list_mounts(service["Spec"])}
@@ -76,14 +97,10 @@ def _reject_empty_successors(desired: Desired, state: State) -> Iterator[str]:
         ):
             old, new = before.get(mount["target"], ""), _format_place(mount.get("source"), mount.get("subpath"))
             if old.partition("/")[0] in volumes and new not in {old, *volumes, *in_use} and "{{" not in new:
-                yield desired.prefix_place(short, "Mounts", _describe_successor(short, mount["target"], old, new))
-
-
-def _describe_successor(short: str, target: str, old: str, new: str) -> str:
-    fact = f"{target} has the data of volume {old}, and would get {new}"
-    if "/" in old + new:
-        return f"{fact}, which may be empty. Once the data is there, or to begin without it, deploy with {ALLOW_EMPTY}."
-    return (
-        f"{fact}, which is new. To copy the data, first run `swarm down {short}` and `swarm volume export {old} "
-        f"- | swarm volume import --yes {new} -`. To begin without it, deploy with {ALLOW_EMPTY}."
-    )
+                text = f"{mount['target']} has the data of volume {old}, and would get {new}"
+                fact = desired.prefix_place(short, "Mounts", text)
+                if "/" in old + new:
+                    yield Finding(NEW_VOLUME, new, f"{fact}, which may be empty", "Copy the data there first.")
+                else:
+                    copy = f"`swarm down {short}` and `swarm volume export {old} - | swarm volume import --yes {new} -`"
+                    yield Finding(NEW_VOLUME, new, f"{fact}, which is new", f"To copy the data, first run {copy}.")

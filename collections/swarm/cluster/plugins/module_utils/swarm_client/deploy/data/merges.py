@@ -15,7 +15,8 @@ from pathlib import PurePosixPath
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ...api.answers import Json
-from ..changes import Plan
+from ...rules.findings import Finding, Kind, Severity
+from ..changes import NO_DATA, Plan
 from ..desired import Desired, Options, ProjectFolder
 from ..state import FILES, NO_FILES, Donor, State, VolumeFiles, list_mounts, name_repository
 from .kept_folders import FOLDER, clean_path
@@ -34,6 +35,10 @@ from .project_folders import (
     read_mount_labels,
 )
 from .writes import list_running_tasks, list_writable_content
+
+CONFLICT = Kind(
+    "conflict", Severity.ERROR, "the folder", "A task and the project have both changed a file; choose a side."
+)
 
 
 def choose_donors(desired: Desired, state: State, written: Mapping[str, list[str]]) -> dict[str, Donor]:
@@ -170,16 +175,17 @@ def _format_path(folder: str, path: str) -> str:
     return format_folder(posixpath.normpath(f"{folder}/{unquote_to_bytes(path).decode(errors='replace')}"))
 
 
-def _format_paths(folder: str, paths: list[str]) -> str:
-    """Join all paths without shortening the list, because a choice for their folder covers each one."""
-    return ", ".join(escape_controls(_format_path(folder, it)) for it in paths)
+def format_paths(folder: str, paths: list[str], most: int | None = None) -> str:
+    """Join the paths. Conflicts are never shortened, because a choice for their folder covers each one."""
+    more = f" and {len(paths) - most} more" if most and len(paths) > most else ""
+    return ", ".join(escape_controls(_format_path(folder, it)) for it in paths[:most]) + more
 
 
 def _describe_conflict(folder: str, paths: list[str], has_base: bool = True) -> str:
     path = shlex.quote(_format_path(folder, paths[0]))
     fact = "a task and the project have both changed" if has_base else "the volume and the project both have their own"
     return (
-        f"{fact} {_format_paths(folder, paths)}. Choose a side for each file, or for a "
+        f"{fact} {format_paths(folder, paths)}. Choose a side for each file, or for a "
         f"parent folder: deploy with `--keep-task {path}` or `--keep-project {path}` (keep_task and keep_project in "
         f"Ansible). `swarm exec` shows the task's version."
     )
@@ -188,25 +194,26 @@ def _describe_conflict(folder: str, paths: list[str], has_base: bool = True) -> 
 def review_merges(desired: Desired, state: State, options: Options, plan: Plan) -> None:
     """Add the conflicts, and what the user's choices do."""
     merged = [it for it in desired.folders if it["kind"] == MERGED]
-    plan.refusals += _reject_wrong_choices(merged, options)
+    plan.findings += [Finding(CONFLICT, ".", text) for text in _reject_wrong_choices(merged, options)]
     for folder in merged:
         path, files = folder["path"], state.volume_files.get(folder["volume"], VolumeFiles())
         if files.error and _is_changed(folder, desired, state):
             text = f"cannot compare {format_folder(path)} with volume {folder['volume']}: {files.error}"
-            plan.refusals.append(f"{folder['place']}: {text}")
+            plan.findings.append(Finding(NO_DATA, folder["volume"], f"{folder['place']}: {text}"))
         choices, has_base = _select_choices(path, options), files.version != NO_FILES or files.donor is not None
         sides = {
             side: [it for it in files.conflicts if _find_winner(it, choices) == side]
             for side in ("", "task", "project")
         }
         if sides[""]:
-            plan.refusals.append(f"{folder['place']}: {_describe_conflict(path, sides[''], has_base)}")
+            fact = f"{folder['place']}: {_describe_conflict(path, sides[''], has_base)}"
+            plan.findings.append(Finding(CONFLICT, path, fact))
         plan.notes += _summarize_merge(path, files)
         if sides["task"]:
-            plan.notes.append(f"The task's version stays: {_format_paths(path, sides['task'])}.")
+            plan.notes.append(f"The task's version stays: {format_paths(path, sides['task'])}.")
         if sides["project"]:
-            plan.refusals += _reject_unknown_paths(folder, files, choices)
-            plan.notes.append(f"The project's version replaces the task's: {_format_paths(path, sides['project'])}.")
+            plan.findings += [Finding(CONFLICT, path, text) for text in _reject_unknown_paths(folder, files, choices)]
+            plan.notes.append(f"The project's version replaces the task's: {format_paths(path, sides['project'])}.")
     for volume, files in state.volume_files.items():
         if files.donor:
             donor = files.donor
@@ -215,11 +222,10 @@ def review_merges(desired: Desired, state: State, options: Options, plan: Plan) 
 
 def _summarize_merge(folder: str, files: VolumeFiles) -> Iterator[str]:
     for verb, paths in (("adds or updates", files.changed), ("removes", files.removed)):
-        more = f" and {len(paths) - MOST_NAMED} more" if len(paths) > MOST_NAMED else ""
         if paths:
-            yield f"The deployment {verb} {_format_paths(folder, paths[:MOST_NAMED])}{more}."
+            yield f"The deployment {verb} {format_paths(folder, paths, MOST_NAMED)}."
     if files.released:
-        yield f"The volume keeps its copy of {_format_paths(folder, files.released)}, which is no longer sent."
+        yield f"The volume keeps its copy of {format_paths(folder, files.released)}, which is no longer sent."
 
 
 def _reject_unknown_paths(folder: ProjectFolder, files: VolumeFiles, choices: list[tuple[str, str]]) -> Iterator[str]:

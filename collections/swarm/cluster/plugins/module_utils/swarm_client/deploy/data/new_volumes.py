@@ -6,21 +6,16 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources.patch import read
-from ..changes import DeclareService, Plan, Remove
-from ..desired import Desired
+from ...rules.findings import Finding
+from ..changes import NO_DATA, DeclareService, Plan, Remove
+from ..desired import Locate
 from ..state import SLOT, State, list_mounts
 from .writes import list_running_tasks
 
 _LOST = ("unavailable", "missing")
 
 
-def find_refusals(desired: Desired, state: State, plan: Plan) -> Iterator[str]:
-    """Yield the results of `find_problems`, each with its line in the file."""
-    for short, problem in find_problems(state, plan, desired.stack_file):
-        yield desired.prefix_place(short, "Mounts", f"{problem}. No service was changed.")
-
-
-def find_problems(state: State, plan: Plan, is_stack_file: bool = False) -> Iterator[tuple[str, str]]:
+def check_new_volumes(state: State, plan: Plan, at: Locate, is_stack_file: bool = False) -> Iterator[Finding]:
     """Yield the services whose new tasks would wait for a volume until a user acts, each with the reason."""
     owned = {volume["Name"]: volume for volume in state.volumes if volume["Hostname"] and volume["State"] != "moving"}
     for change in plan.services.values():
@@ -33,7 +28,7 @@ def find_problems(state: State, plan: Plan, is_stack_file: bool = False) -> Iter
             new = [volume for volume in volumes if volume["Name"] not in before]
             lost = [volume["Problem"] for volume in new if stops_a_task and volume["State"] in _LOST]
             if problem := next(iter(lost), "") or (new and _advise_moves(volumes, new)):
-                yield change.short, problem
+                yield Finding(NO_DATA, change.short, at(change.short, "Mounts", f"{problem}. No service was changed."))
 
 
 def _list_volume_names(spec: Json | None, slot: int) -> list[str]:

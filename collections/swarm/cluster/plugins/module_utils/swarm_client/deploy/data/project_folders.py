@@ -15,7 +15,8 @@ from collections.abc import Collection, Iterator
 
 from ...api.answers import Json
 from ...resources.patch import read
-from ..changes import Plan
+from ...rules.findings import Finding
+from ..changes import INVALID, LOW_LEVEL, Plan
 from ..desired import Desired, ProjectFolder
 from ..state import FILES, LEVEL, NO_FILES, State, list_mounts
 
@@ -101,14 +102,17 @@ def review_folders(desired: Desired, state: State, plan: Plan) -> None:
     for folder in desired.folders:
         path, place, was = format_folder(folder["path"]), folder["place"], deployed.get(folder["path"], folder["kind"])
         if state.level < LEVEL:
-            plan.refusals.append(f"{place}: {path} needs feature level {LEVEL}; upgrade all hosts first")
+            fact = f"{place}: {path} needs feature level {LEVEL}; upgrade all hosts first"
+            plan.findings.append(Finding(LOW_LEVEL, path, fact))
         elif state.manager and state.level < MERGE_LEVEL and folder["listing"]:
-            plan.refusals.append(
+            fact = (
                 f"{place}: {path} has files and is writable, which needs feature level {MERGE_LEVEL}. Upgrade all "
                 f"hosts, add :ro, or name it in the label swarm.volumes.{DATA} or swarm.volumes.{CONTENT}."
             )
+            plan.findings.append(Finding(LOW_LEVEL, path, fact))
         elif (was == CONTENT) != (folder["kind"] == CONTENT) and folder["writers"] and not folder["labelled"]:
-            plan.refusals.append(f"{place}: another deployment has just given {path} another kind; deploy again")
+            fact = f"{place}: another deployment has just given {path} another kind; deploy again"
+            plan.findings.append(Finding(INVALID, path, fact))
         if folder["volume"] and folder["volume"] not in volumes:
             plan.new_data.append(folder)
         plan.notes += _describe_folder(folder, is_new=folder in plan.new_data)

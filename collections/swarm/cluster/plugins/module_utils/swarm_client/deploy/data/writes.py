@@ -8,12 +8,15 @@ from collections.abc import Iterator, Mapping
 
 from ...api.answers import Json
 from ...resources.patch import read
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan, Remove
 from ..state import State, list_mounts
 from .kept_folders import FOLDER, SCRATCH, clean_path
 from .project_folders import CONTENT, MERGED, read_mount_labels
 
-DROP_WRITES = "--drop-writes (drop_writes in Ansible)"
+WRITES = Kind(
+    "writes", Severity.CONSENT, "the service", "Tasks would lose files that they have written.", flag="drop_writes"
+)
 _REPLICAS = "Mode.Replicated.Replicas"
 
 
@@ -47,14 +50,14 @@ def _ends_tasks(change: DeclareService) -> bool:
     return is_smaller or any(old.get(part) != new.get(part) for part in ("TaskTemplate", "EndpointSpec"))
 
 
-def describe_losses(state: State, plan: Plan) -> Iterator[str]:
+def check_writes(state: State, plan: Plan) -> Iterator[Finding]:
     """Say for each service which of the state's `written` files the plan would drop, and how to keep them."""
     ending = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
     ending |= {it.name for it in plan.services.values() if _ends_tasks(it)}
     takeovers = {state.to_full_name(it.donor.service) for it in state.volume_files.values() if it.donor}
     for name in sorted(ending & state.services.keys()) if state.written else ():
         if text := describe_loss(name, state.list_tasks(state.services[name]), state.written, name in takeovers):
-            yield text
+            yield Finding(WRITES, state.to_short_name(name), text)
 
 
 def describe_loss(service: str, tasks: list[Json], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:
@@ -69,18 +72,13 @@ def describe_loss(service: str, tasks: list[Json], written: Mapping[str, list[st
     files = "; ".join(f"{', '.join(written[task['ID']])} of task {task['ID']}" for task in writers)
     keeping = f"To keep them, label it `swarm.volumes.{MERGED}: {max(targets, key=len, default='PATH')}` and deploy."
     if writers[1:]:
-        keeping += f" That keeps the files of only one task, so it needs {DROP_WRITES}."
+        keeping += " That keeps the files of only one task."
     return (
         f"service {service} would lose files that it has written, such as {files}. "
         f"{'A new volume takes over the files of only one task.' if has_takeover else keeping} "
         f"`{_format_copy_command(writers[0], first)}` saves one file. If the files are temporary, label the service "
         f"`{SCRATCH}: {posixpath.dirname(first)}`."
     )
-
-
-def find_refusals(state: State, plan: Plan) -> list[str]:
-    """Return the losses, with the flag that accepts them."""
-    return [f"{text} To discard the files, add {DROP_WRITES}." for text in describe_losses(state, plan)]
 
 
 def _format_copy_command(task: Json, file: str) -> str:

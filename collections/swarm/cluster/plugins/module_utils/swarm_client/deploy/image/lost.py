@@ -8,9 +8,10 @@ from ...api.client import Client
 from ...resources import image_copies
 from ...resources.patch import read
 from ...resources.service import IMAGE, Services
+from ...rules.findings import Finding
 from ...rules.remedies import Action
 from .. import progress
-from ..changes import Plan
+from ..changes import NO_IMAGE, Plan
 from ..desired import Desired
 from ..state import LEVEL, State
 from .images import is_available
@@ -33,7 +34,7 @@ def find_imageless(client: Client, desired: Desired, state: State) -> frozenset[
     return frozenset(short for short, image in idle.items() if image in lost)
 
 
-def find_refusals(services: Services, desired: Desired, state: State, plan: Plan) -> Iterator[str]:
+def check_lost_images(services: Services, desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield a refusal for each service that would wait for its lost image. One that starts no task gets a warning."""
     for short in sorted(state.imageless):
         image = state.images[short].reference
@@ -46,7 +47,5 @@ def find_refusals(services: Services, desired: Desired, state: State, plan: Plan
         )
         spec = plan.services[short].spec if short in plan.services else state.find_spec(short) or {}
         needs_task = read(spec, "Mode.Replicated.Replicas") != 0 and not progress.runs_once({"Spec": spec})
-        if needs_task and not desired.stack_file:
-            yield desired.prefix_place(short, "Image", text)
-        else:
-            plan.warnings.append(desired.prefix_place(short, "Image", text))
+        finding = Finding(NO_IMAGE, image, desired.prefix_place(short, "Image", text))
+        yield finding if needs_task and not desired.stack_file else finding.to_warning()

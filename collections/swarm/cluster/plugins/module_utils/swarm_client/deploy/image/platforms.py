@@ -16,7 +16,8 @@ from ...resources.patch import read
 from ...resources.service import IMAGE, PLATFORMS, platforms_of
 from ...resources.service_values import image_name
 from ...resources.service_values import platforms as from_names
-from ..changes import DeclareService, Plan
+from ...rules.findings import Finding
+from ..changes import NO_IMAGE, DeclareService, Plan
 from ..desired import Desired, Options, Recipe
 from ..state import State, list_mounts
 
@@ -78,14 +79,15 @@ def describe_mismatch(spec: Json, offered: list[Json] | None, state: State) -> s
     return ""
 
 
-def review_platforms(desired: Desired, state: State, options: Options, plan: Plan) -> Iterator[str]:
+def review_platforms(desired: Desired, state: State, options: Options, plan: Plan) -> Iterator[Finding]:
     """Refuse the services that no host can run, and note those that only some can."""
     for short, step in desired.steps.items():
         digest = step["build"]
         if digest and digest in state.built and not suits_option(desired, state, digest, state.built[digest]):
             fact = f"the builder has ignored the platform {desired.builds[digest]['platform']}"
-            yield desired.prefix_place(
-                short, "Image", f"{fact}. Install Docker's plugin buildx, so that BuildKit builds it."
+            remedy = "Install Docker's plugin buildx, so that BuildKit builds it."
+            yield Finding(
+                NO_IMAGE, desired.services[short]["image"], desired.prefix_place(short, "Image", fact), remedy
             )
     for short, change in plan.services.items():
         if desired.stack_file or not _needs_a_host(change):
@@ -93,9 +95,9 @@ def review_platforms(desired: Desired, state: State, options: Options, plan: Pla
         digest, offered = desired.steps[short]["build"], state.images[short].platforms
         hosts = _list_candidates(change.spec, state)
         if problem := describe_mismatch(change.spec, offered if digest else None, state):
-            yield desired.prefix_place(
-                short, "Image", f"{problem}. {_advise_platform(short, hosts, desired, state, options.uses_key)}"
-            )
+            fact = desired.prefix_place(short, "Image", problem)
+            remedy = _advise_platform(short, hosts, desired, state, options.uses_key)
+            yield Finding(NO_IMAGE, desired.services[short]["image"], fact, remedy)
             continue
         chosen = select_suited_nodes(
             select_suited_nodes(hosts, offered if digest else None), read(change.spec, PLATFORMS)

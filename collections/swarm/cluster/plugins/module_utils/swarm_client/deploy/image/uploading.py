@@ -11,8 +11,6 @@ from ...api.client import PIECE, Client
 from ...api.errors import ApiError, ClientError, NoAnswer
 
 LOAD_SECONDS = 1800  # for the manager's engine, after the last byte
-NEEDS_ALL = "the manager needs all layers"
-"""Begins the error if the cluster cannot supply the layers that an upload has left out."""
 
 
 def count_present_layers(client: Client, stack: str, diff_ids: Sequence[str]) -> int:

@@ -12,7 +12,8 @@ from collections.abc import Iterable, Iterator
 from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.service_values import mode_of
-from ..changes import Plan
+from ...rules.findings import Finding
+from ..changes import INVALID, NO_DATA, Plan
 from ..data.storage import find_named_host, read_fixed_host
 from ..desired import Desired
 from ..image import platforms
@@ -61,12 +62,12 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
                 "move the data to one host with `swarm volume move`, or choose the host with "
                 "deploy.placement.constraints"
             )
-            plan.refusals.append(
-                desired.prefix_place(short, "Mounts", f"the service needs one host: {reasons}; {advice}")
-            )
+            fact = desired.prefix_place(short, "Mounts", f"the service needs one host: {reasons}; {advice}")
+            plan.findings.append(Finding(NO_DATA, short, fact))
     home = next(filter(None, hosts.values()), "") or _choose_default_host(state.nodes, state)
     if hosts and state.manager and not home:
-        plan.refusals.append("no node is active and ready, so there is no host for the stack's data")
+        fact = "no node is active and ready, so there is no host for the stack's data"
+        plan.findings.append(Finding(INVALID, state.stack, fact))
     for group in groups:
         hosts.update(
             {short: _choose_suitable_host(home, group, desired, state) for short in group if hosts.get(short) == ""}

@@ -1,4 +1,4 @@
-"""Plans the networks, secrets and configs of a project, and checks its volumes and env files. No I/O."""
+"""Plans the networks, secrets and configs of a project, and checks its volumes. No I/O."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ from ...api.answers import Json
 from ...resources import blobs, networks
 from ...resources.patch import labels_of, read
 from ...resources.stack import KINDS, NAMESPACE
-from ..changes import CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from ...rules.findings import Finding, Kind, Severity
+from ..changes import INVALID, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
 from ..data.project_folders import is_data
-from ..desired import ALLOW_EMPTY, EMPTY, Desired, Options
+from ..desired import Desired, Options
 from ..state import State, list_mounts
 
+EXTERNAL = Kind("external", Severity.ERROR, "TYPE=NAME", "The cluster lacks an object that is declared as external.")
 Names = dict[str, dict[str, str]]
 """For "secrets" and "configs": the name in the cluster of each key in the file."""
 _MISSING = "is declared as external, but the cluster does not have it. Create it first with"
@@ -24,8 +26,6 @@ def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -
     """Add the objects that services refer to."""
     for key in {entry["name"]: key for key, entry in desired.networks.items() if not entry["external"]}.values():
         _plan_network(desired.networks[key], desired.places[f"networks/{key}"], desired.stack_file, state, plan)
-    if not options.allow_empty and not desired.stack_file:
-        _review_env_files(desired, state, plan)
     if not options.lenient:
         _require_externals(desired, state, plan)
     for short, given in desired.services.items():
@@ -51,22 +51,18 @@ def find_missing_externals(desired: Desired, state: State) -> Iterator[tuple[str
                 yield desired.places[f"{kind}s/{key}"], kind, name
 
 
-def describe_missing(place: str, kind: str, name: str) -> str:
-    """Return the refusal for an external object that the cluster lacks."""
-    tool = "swarm" if kind == "secret" else "swarm docker"
-    command = f"{tool} {kind} create " + (f"-d overlay {name}" if kind == "network" else f"{name} FILE")
-    return f"{place}: {kind} {name} {_MISSING} `{command}`."
-
-
 def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
-    plan.refusals += [describe_missing(*entry) for entry in find_missing_externals(desired, state)]
+    for place, kind, name in find_missing_externals(desired, state):
+        tool = "swarm" if kind == "secret" else "swarm docker"
+        command = f"{tool} {kind} create " + (f"-d overlay {name}" if kind == "network" else f"{name} FILE")
+        plan.findings.append(Finding(EXTERNAL, f"{kind}={name}", f"{place}: {kind} {name} {_MISSING} `{command}`."))
     managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
     for short, step in () if desired.stack_file else desired.steps.items():  # Docker creates a missing volume
         for name in sorted(state.volume_hosts.keys() & set(step["external"]) - managed):
             if not any("Volume" in host for host in state.volume_hosts[name]):
                 silent = "".join(f" Cannot ask {it['Hostname']}: {it['Error']}." for it in state.volume_hosts[name])
                 text = f"volume {name} {_MISSING} `swarm docker volume create {name}`.{silent}"
-                plan.refusals.append(desired.prefix_place(short, "Mounts", text))
+                plan.findings.append(Finding(EXTERNAL, f"volume={name}", desired.prefix_place(short, "Mounts", text)))
 
 
 def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan: Plan) -> None:
@@ -85,7 +81,7 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
         "give it another name, or remove it and its services first, for example with `swarm down`."
     )
     if any(value for option, value in differing.items() if option != "labels") or (differing and stack_file):
-        plan.refusals.append(text)
+        plan.findings.append(Finding(INVALID, name, text))
     elif differing:
         plan.warnings.append(text)
 
@@ -123,32 +119,30 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
     versions = [(0, {}), *blobs.versions(entry["name"], state.blobs[kind].values(), state.stack)]
     is_usable = _is_shared_version if desired.stack_file else _is_own_version
     own = [it for it in versions if is_usable(kind, it[1], state)]
-    number, newest = own[-1] if options.versioned else (0, state.blobs[kind].get(entry["name"], {}))
-    is_comparable = newest and (desired.stack_file or (read(newest, "Spec.Templating.Name") or "") == templating)
-    verdict = blobs.compare(kind, newest, data) if is_comparable else blobs.DIFFERENT
-    number = versions[-1][0] + 1 if verdict == blobs.DIFFERENT else number
-    name, place = f"{entry['name']}_v{number}" if options.versioned else entry["name"], desired.places[f"{kind}s/{key}"]
+    newest = own[-1][1] if options.versioned else state.blobs[kind].get(entry["name"], {})
+
+    def compare(version: Json) -> str:
+        is_comparable = version and (desired.stack_file or (read(version, "Spec.Templating.Name") or "") == templating)
+        return str(blobs.compare(kind, version, data) if is_comparable else blobs.DIFFERENT)
+
+    # After a failed update or a rollback, services may run an older version that has this content.
+    older = [it for _number, it in own[:-1] if it and options.versioned]
+    running = [it for it in older if blobs.users_of(kind, it, state.services.values())]
+    newest = next((it for it in running if compare(it) == blobs.SAME), newest)
+    verdict, place = compare(newest), desired.places[f"{kind}s/{key}"]
+    name = f"{entry['name']}_v{versions[-1][0] + 1}" if options.versioned else entry["name"]
     if verdict != blobs.DIFFERENT:
         name = newest["Spec"]["Name"]
     elif options.versioned and (kind, name) in state.contested_names:
         name = blobs.make_exclusive(name, state.stack)
-    is_guarded = not options.allow_empty and not desired.stack_file
-    if verdict == blobs.DIFFERENT and newest and is_guarded and _empties_content(kind, newest, data):
-        text = (
-            f"the new content is empty, but {kind} {newest['Spec']['Name']} has content. Fill it, or deploy with "
-            f"{ALLOW_EMPTY}."
-        )
-        plan.refusals.append(f"{place}: {text}")
-    if kind == "secret" and not newest and is_guarded and _is_blank(data) and _was_mounted(entry["name"], state):
-        text = "the new content is empty, but the secret may have had content before its services were removed"
-        plan.refusals.append(f"{place}: {text}. Fill it, or deploy with {ALLOW_EMPTY}.")
     if verdict == blobs.DIFFERENT:
         replaced = newest if newest and not options.versioned else None
         if replaced and (users := blobs.users_of(kind, replaced, state.all_services)):
-            plan.refusals.append(
+            fact = (
                 f"{place}: {kind} {name} has different content and is in use by {', '.join(users)}. The content of a "
                 f"{kind} cannot change. Set versioned: true, or use another name."
             )
+            plan.findings.append(Finding(INVALID, name, fact))
         wanted = blobs.Wanted(entry["name"], data, entry["labels"], templating=templating)
         if not any(isinstance(it, CreateBlob) and (it.kind, it.wanted) == (kind, wanted) for it in plan.changes):
             plan.changes.append(CreateBlob(kind, name, wanted, place, replaced))
@@ -182,39 +176,6 @@ def _is_own_version(kind: str, version: Json, state: State) -> bool:
     if kind != "secret" or not version or blobs.CONTENT_LABEL in labels:
         return True
     return bool(blobs.users_of(kind, version, state.services.values()))
-
-
-def _is_blank(data: bytes) -> bool:
-    """Return whether the content is empty or only whitespace. `echo "$UNSET" > FILE` leaves a newline."""
-    return data == EMPTY or not data.strip()
-
-
-def _empties_content(kind: str, deployed: Json, data: bytes) -> bool:
-    return _is_blank(data) and all(blobs.compare(kind, deployed, blank) != blobs.SAME for blank in (EMPTY, b"\n"))
-
-
-def _was_mounted(secret: str, state: State) -> bool:
-    """Return whether a removed service has mounted the secret.
-
-    The history does not show a removed secret's content, and the remaining volumes may need that content."""
-    mounted = (it for kept in state.departed.values() for it in kept["Blobs"] if it["Kind"] == "secret")
-    return any(blobs.strip_version(it["Name"]) == secret for it in mounted)
-
-
-def _review_env_files(desired: Desired, state: State, plan: Plan) -> None:
-    for short, step in desired.steps.items():
-        spec = state.find_spec(short) or read(state.departed.get(state.to_full_name(short)), "Spec")
-        deployed = {it.partition("=")[0] for it in read(spec, "TaskTemplate.ContainerSpec.Env") or []}
-        lost_names = deployed - set(desired.services[short].get("env") or ())
-        lost = ", ".join(sorted(lost_names))
-        for text in step.get("blank_env_files", ()) if lost else ():
-            plan.lost_variables.update(lost_names)
-            plan.refusals.append(f"{text}, and the service would lose {lost}. Fill it, or deploy with {ALLOW_EMPTY}.")
-        for text in step.get("replaced_env_files", ())[:1] if lost else ():  # `swarm env rm` looks the same
-            plan.warnings.append(
-                f"{text}, and the service loses {lost}, which the cluster does not store. If another machine's file "
-                f"has these variables, import the file there and deploy again."
-            )
 
 
 def is_backup_password(secret: str, services: Iterable[Json]) -> bool:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import graphlib
 import itertools
+from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources import volumes
 from ...resources.patch import labels_of, read
-from ...resources.service import IMAGE
 from ...resources.service_values import mode_of
 from ...resources.stack import password_warnings
 from ...resources.stack_successors import (
@@ -19,13 +19,14 @@ from ...resources.stack_successors import (
     is_in_the_way,
     shares_data,
 )
+from ...rules.findings import Finding
 from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
-from ..changes import BuildImage, DeclareService, Plan, Remove
+from ..changes import INVALID, LOW_LEVEL, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove
 from ..checks import ownership
 from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
 from ..data.kept_folders import Folders
-from ..desired import ALLOW_EMPTY, Desired, Options
+from ..desired import Desired, Options
 from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts
@@ -39,13 +40,11 @@ _ONCE = 'Write restart: "no" if it should run once'
 def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     """Return the changes that take the cluster from `state` to `desired`."""
     plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
-    plan.refusals += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
-    plan.warnings += [*guards.warn_of_lost_guards(plan), *guards.warn_of_older_agents(state, plan)]
+    plan.findings += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
+    plan.findings += [it.to_warning() for it in guards.check_guards(plan)]
+    plan.warnings += guards.warn_of_older_agents(state, plan)
     plan.warnings += public_ports.warn_of_open_databases(desired, state, plan)
-    if options.drop_writes:
-        plan.warnings += writes.describe_losses(state, plan)
-    else:
-        plan.refusals += writes.find_refusals(state, plan)
+    plan.findings += writes.check_writes(state, plan)
     return plan
 
 
@@ -55,8 +54,8 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     orphans = {name: service for name, service in state.services.items() if name not in known}
     missing = {digest: build for digest, build in desired.builds.items() if digest not in state.built}
     plan.changes += [BuildImage(digest, it["tags"], it["folder"], "taken" in it) for digest, it in missing.items()]
-    ownership.review_ownership(desired, state, options, plan)
-    _review_builds(desired, state, options, plan)
+    plan.findings += ownership.check_project(desired, state, options.origin)
+    plan.findings += ownership.check_objects(desired, state, options.uses_key)
     _review_strays(desired, state, plan)
     project_folders.review_folders(desired, state, plan)
     merges.review_merges(desired, state, options, plan)
@@ -76,7 +75,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
     route_moves.review_route_moves(needs, state, plan)
     backup_plans.add_backups(backups, plan)
-    gaps.review_gaps(desired, state, options, plan)
+    plan.findings += gaps.check_gaps(desired, state, plan)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
     _explain_restarts(desired, state, plan)
@@ -86,30 +85,15 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     return plan
 
 
-def check_label_levels(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """Return a refusal for each new label above the cluster's feature level. Old agents might store and ignore it."""
-    refusals = []
+def check_label_levels(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield a refusal for each new label above the cluster's feature level. Old agents might store and ignore it."""
     for short, change in plan.services.items() if state.manager else ():
         present = labels_of(state.find_spec(short) or {})
         for name, value in labels_of(change.spec).items():
             label = TABLE.find(name, Place.SERVICE)
             if label and present.get(name) != value and label.find_level(value) > max(state.level, 1):
                 text = f"the label {name} needs feature level {label.find_level(value)}; upgrade all hosts first"
-                refusals.append(desired.prefix_place(short, "Labels", text))
-    return refusals
-
-
-def _review_builds(desired: Desired, state: State, options: Options, plan: Plan) -> None:
-    """Refuse a build that lacks submodules or Git LFS files if it would replace a deployed image; otherwise warn."""
-    for short, step in desired.steps.items():
-        if not step["build"]:
-            continue
-        deployed, reference = read(state.find_spec(short), IMAGE), state.images[short].reference
-        for text in desired.builds[step["build"]].get("placeholders", ()):
-            if deployed and deployed != reference and not options.allow_empty:
-                plan.refusals.append(desired.prefix_place(short, "", f"{text}, or deploy with {ALLOW_EMPTY}"))
-            else:
-                plan.warnings.append(desired.prefix_place(short, "", text))
+                yield Finding(LOW_LEVEL, name, desired.prefix_place(short, "Labels", text))
 
 
 def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
@@ -124,7 +108,8 @@ def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
         if any((mount.get("Type"), mount.get("Source")) == ("bind", source) for mount in list_mounts(spec)):
             plan.warnings.append(f"{fact}. The service keeps that path on the hosts, and no file is sent. {advice}")
         else:
-            plan.refusals.append(f"{fact}, so it would be a path on the hosts, without your files. {advice}")
+            fact += ", so it would be a path on the hosts, without your files"
+            plan.findings.append(Finding(INVALID, source, fact, advice))
 
 
 def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> bool:
@@ -133,7 +118,7 @@ def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> b
         return True
     text = f"service {name} is {mode_of(current)} and cannot become {wanted}"
     advice = f"Remove it first with `swarm down {short}`, which ends its tasks."
-    plan.refusals.append(desired.prefix_place(short, "Mode", f"{text}. {advice}"))
+    plan.findings.append(Finding(INVALID, short, desired.prefix_place(short, "Mode", text), advice))
     return False
 
 
@@ -208,7 +193,7 @@ def add_services(declared: list[DeclareService], orphans: dict[str, Json], optio
         plan.warnings.append(f"service {name} is not in the files; {PRUNE} removes it")
         for new in (change for change in declared if change.current is None):
             if source := find_inherited_data(orphan["Spec"], new.spec):
-                plan.refusals.append(describe_second_writer(new.name, name, source))
+                plan.findings.append(Finding(TWO_WRITERS, source, describe_second_writer(new.name, name, source)))
     for change in declared:
         plan.changes += [*(it for it in removals if it.successors[:1] == (change.short,)), change]
     plan.changes += [it for it in removals if not it.successors]

@@ -14,11 +14,14 @@ from ...api.errors import ClientError
 from ...resources import blobs, volumes
 from ...resources.patch import labels_of, read
 from ...resources.stack_successors import PRUNE, find_shared_data
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..data.backup_plans import list_backup_triggers
 from ..data.project_folders import PATH
 from ..desired import Desired, Step
 from ..state import FILES, State, list_mounts
+
+PARTIAL = Kind("partial", Severity.ERROR, "the other service", "The named services cannot be deployed alone.")
 
 
 def select_services(whole: Desired, names: Sequence[str], no_deps: bool = False, prune: bool = False) -> Desired:
@@ -95,25 +98,26 @@ def _select_used_blobs(whole: Desired, kind: str, services: Iterable[Json]) -> d
     return {key: entry for key, entry in whole.get_blobs(kind).items() if key in keys}
 
 
-def find_refusals(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """Return the reasons why the named services cannot be deployed alone. Adds a note about the other services."""
+def check_selection(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield the reasons why the named services cannot be deployed alone, and a note about the other services."""
     if desired.whole is None:
-        return []
+        return
     others = [short for short in desired.whole.services if short not in desired.named]
-    plan.notes.append(f"This deploys only {', '.join(desired.named)}. Left as they are: {', '.join(others)}.")
-    found = []
+    note = f"This deploys only {', '.join(desired.named)}. Left as they are: {', '.join(others)}."
+    yield Finding(PARTIAL, others[0], note, "", Severity.NOTE)
     if changed := [short for short in plan.services if short not in desired.named]:
         needed = ", ".join(changed)
         is_new = any(not _has_replicas(state.find_spec(short)) for short in changed)
         otherwise = "" if is_new else ", or skip dependencies with --no-deps (no_deps in Ansible)"
-        found.append(f"the named services depend on {needed}, which would change too. Also name {needed}{otherwise}.")
+        fact = f"the named services depend on {needed}, which would change too"
+        yield from (Finding(PARTIAL, short, fact, f"Also name {needed}{otherwise}.") for short in changed)
     for short in (it for it in others if it not in desired.services):
-        reasons = _explain_ties(short, desired.whole, state, plan)
-        found += [f"{reason}. Also name {short}." for reason in reasons]
-    return [*found, *_refuse_renames(desired.whole, state, plan)]
+        for reason in _explain_ties(short, desired.whole, state, plan):
+            yield Finding(PARTIAL, short, reason, f"Also name {short}.")
+    yield from _refuse_renames(desired.whole, state, plan)
 
 
-def _refuse_renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
+def _refuse_renames(whole: Desired, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield a refusal for each new service that takes the data of a stopped service which the files lack.
 
     `start` or a rollback would run the stopped service again, beside the service that has its data now."""
@@ -123,10 +127,8 @@ def _refuse_renames(whole: Desired, state: State, plan: Plan) -> Iterator[str]:
     for new in (change for change in plan.services.values() if change.current is None):
         for old, spec in stopped.items():
             if source := find_shared_data(spec, new.spec):
-                yield (
-                    f"{new.short} gets {source} from {old}, which is not in the files. Deploy all services, with "
-                    f"{PRUNE}."
-                )
+                fact = f"{new.short} gets {source} from {old}, which is not in the files"
+                yield Finding(PARTIAL, old, fact, f"Deploy all services, with {PRUNE}.")
 
 
 def _has_replicas(spec: Json | None) -> bool:

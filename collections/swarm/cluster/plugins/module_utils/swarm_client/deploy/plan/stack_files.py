@@ -20,9 +20,7 @@ from .services import plan_stack_service
 
 def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
     """Return the changes in the order in which they are sent."""
-    plan, trespasses = Plan(), Plan()
-    ownership.review_objects(desired, state, trespasses, Options())
-    plan.warnings += [*trespasses.warnings, *trespasses.refusals]
+    plan = Plan(findings=[it.to_warning() for it in ownership.check_objects(desired, state)])
     # As with Docker, its name alone chooses the stack.
     if "Source" in options.origin and (
         mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history)

@@ -13,7 +13,9 @@ from ...resources.patch import read
 from ...resources.registry_logins import parse_registry
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
-from ..changes import BackUp, DeclareService, Plan, Remove
+from ...rules.findings import Finding
+from ...rules.grants import ACCESS
+from ..changes import NO_IMAGE, BackUp, DeclareService, Plan, Remove
 from ..data.writes import list_running_tasks
 from ..desired import Desired, Options
 from ..image.images import collect_images, is_on_a_host, pull_image
@@ -51,11 +53,12 @@ class NewImages:
         ending = [change.current, *(it.found for it in self._removals if change.short in it.successors)]
         return any(task["ServiceID"] == it["ID"] for task in list_running_tasks(self._state) for it in ending if it)
 
-    def find_refusals(self) -> Iterator[str]:
+    def check(self) -> Iterator[Finding]:
         """Yield a refusal for each image that is unavailable or does not suit the hosts. It pulls nothing."""
         for change in self._changes:
             if problem := self._find_problem(change):
-                yield self._desired.prefix_place(change.short, "Image", f"{problem}. No service was changed.")
+                fact = self._desired.prefix_place(change.short, "Image", f"{problem}. No service was changed.")
+                yield Finding(NO_IMAGE, read(change.spec, IMAGE), fact)
 
     def pull(self, tell: Tell) -> list[str]:
         """Pull to the manager for the services that stop first: a registry may know a name and still refuse its
@@ -120,8 +123,8 @@ def _has_to_wait(change: DeclareService, plan: Plan) -> bool:
     return is_rolling or is_backed_up or bool(list_unmet_dependencies(change.short, plan.needs, at_first))
 
 
-def review_taken_images(desired: Desired, plan: Plan) -> list[str]:
-    """Say which images --no-build takes. Nothing proves that one is the build of the files. It refuses nothing."""
+def review_taken_images(desired: Desired, plan: Plan) -> None:
+    """Say which images --no-build takes. Nothing proves that one is the build of the files."""
     for recipe in desired.builds.values():
         if taken := recipe.get("taken"):
             subject = f"{', '.join(recipe['tags'])} ({taken['id'].removeprefix('sha256:')[:12]}, {taken['built']})"
@@ -134,10 +137,9 @@ def review_taken_images(desired: Desired, plan: Plan) -> list[str]:
                 f"the image of {short} may lack {', '.join(names)}: Docker does not read build arguments from the "
                 f"cluster. Build it from the output of `swarm config --stored`, or leave out --no-build."
             )
-    return []
 
 
-def find_forbidden_images(services: Services, desired: Desired, state: State, options: Options) -> Iterator[str]:
+def find_forbidden_images(services: Services, desired: Desired, state: State, options: Options) -> Iterator[Finding]:
     """Yield a refusal for each new image that an access key may not use. Only the hosts' engines know that."""
     for short, image in state.images.items() if options.uses_key else ():
         if not desired.steps[short]["build"] and image.reference != read(state.find_spec(short), IMAGE):
@@ -145,10 +147,10 @@ def find_forbidden_images(services: Services, desired: Desired, state: State, op
                 services.client_for(image.reference).get(f"/distribution/{image.reference}/json")
             except ApiError as error:
                 if error.status == 403 and error.kind:
-                    yield desired.prefix_place(short, "Image", error.reason)
+                    yield Finding(ACCESS, error.grant, desired.prefix_place(short, "Image", error.reason))
 
 
-def find_failed_pulls(services: Services, desired: Desired, state: State, options: Options) -> Iterator[str]:
+def find_failed_pulls(services: Services, desired: Desired, state: State, options: Options) -> Iterator[Finding]:
     """Yield a refusal for each tag whose newest build --pull could not look up."""
     for short, image in state.images.items() if options.pull_bases else ():
         declared = desired.services[short]["image"]
@@ -159,7 +161,8 @@ def find_failed_pulls(services: Services, desired: Desired, state: State, option
         if error and _may_be_in_registry(name, error, is_pinned="@" in image.reference):
             reason = error.reason.partition(". Check the name")[0].rstrip(".")  # no grant gets a newer build
             remedy = "Check the registry and your `docker login`, or leave out --pull. No service was changed."
-            yield desired.prefix_place(short, "Image", f"cannot look up the newest build of {name}: {reason}. {remedy}")
+            fact = desired.prefix_place(short, "Image", f"cannot look up the newest build of {name}: {reason}")
+            yield Finding(NO_IMAGE, name, fact, remedy)
 
 
 def _may_be_in_registry(name: str, error: ClientError, *, is_pinned: bool) -> bool:

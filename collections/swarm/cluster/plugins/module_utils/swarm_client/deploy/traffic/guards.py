@@ -6,15 +6,23 @@ addresses counts as a lost guard.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from ...api.answers import Json
 from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL, split_label
 from ...resources.stack_successors import is_in_the_way
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan, Remove
 from ..state import State
 
+OPEN = Kind(
+    "open",
+    Severity.CONSENT,
+    "the service, and its label or port",
+    "A rollback would remove a route's guard, or open a database's port. A deployment only warns.",
+    flag="allow_older",
+)
 LEVEL = 5
 """The feature level at which guards cover stripped paths, and managers check a plan for ways around them."""
 _KINDS = ("swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth")
@@ -25,14 +33,13 @@ Table = dict[tuple[str, str], Guards]
 """By name and path."""
 
 
-def warn_of_lost_guards(plan: Plan) -> list[str]:
-    """Return a warning for each service that the plan takes a guard from."""
+def check_guards(plan: Plan) -> Iterator[Finding]:
+    """Yield each guard that the plan takes from a service."""
     others = [change.spec for change in plan.services.values()]
-    return [
-        f"service {change.name} loses the guard {', '.join(labels)}, so more clients may reach it"
-        for change in plan.services.values()
-        if (labels := find_lost_guards(_find_former_spec(change, plan), change.spec, others))
-    ]
+    for change in plan.services.values():
+        lost = find_lost_guards(_find_former_spec(change, plan), change.spec, others)
+        fact = f"service {change.name} loses the guard {', '.join(lost.values())}, so more clients may reach it"
+        yield from (Finding(OPEN, f"{change.name}:{label}", fact) for label in lost)
 
 
 def warn_of_older_agents(state: State, plan: Plan) -> list[str]:
@@ -62,19 +69,23 @@ def warn_of_missing_guards(plan: Plan, services: list[Json]) -> list[str]:
     for change in plan.services.values():
         now = specs.get(change.name, {})
         if labels := find_lost_guards(change.spec, now):
-            found.append(f"service {change.name} still lacks the guard {', '.join(labels)}, because it has old labels")
+            found.append(
+                f"service {change.name} still lacks the guard {', '.join(labels.values())}, because it has old labels"
+            )
         if labels := find_lost_guards(_find_former_spec(change, plan), now, specs.values()):
-            found.append(f"service {change.name} has lost the guard {', '.join(labels)}, so more clients may reach it")
+            found.append(
+                f"service {change.name} has lost the guard {', '.join(labels.values())}, so more clients may reach it"
+            )
     return found
 
 
-def find_lost_guards(before: Json, after: Json, others: Iterable[Json] = ()) -> list[str]:
+def find_lost_guards(before: Json, after: Json, others: Iterable[Json] = ()) -> dict[str, str]:
     """Return each guard's label in the first spec, with an address that lacks such a guard with the second.
 
     `others` are the specs of services that may have taken over addresses."""
     old, new = _list_effective_guards(before), _list_effective_guards(after)
     if not any(old.values()):
-        return []
+        return {}
     served = {address: guards for spec in others for address, guards in _list_effective_guards(spec).items()} | new
     old_hosts, found = [host for host, _path in old], dict[str, str]()
     for host in dict.fromkeys(host for host, _path in (*new, *old)):
@@ -83,7 +94,7 @@ def find_lost_guards(before: Json, after: Json, others: Iterable[Json] = ()) -> 
             had, has = find_guards(old, former, path) or {}, find_guards(served, host, path)
             for kind in sorted(had.keys() - has.keys()) if has is not None else ():
                 found.setdefault(had[kind], f"{host}{path or '/'}")
-    return [f"{label} at {address}" for label, address in found.items()]
+    return {label: f"{label} at {address}" for label, address in found.items()}
 
 
 def _list_effective_guards(spec: Json) -> Table:

@@ -12,9 +12,11 @@ from dataclasses import dataclass
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
+from ...rules.findings import Finding
 from ..changes import Plan
 from ..desired import Desired
 from ..state import State
+from .guards import OPEN
 
 DATABASES = {
     1433: "SQL Server",
@@ -181,10 +183,10 @@ def warn_of_open_databases(desired: Desired, state: State, plan: Plan) -> list[s
     return warnings
 
 
-def warn_of_reopened_databases(plan: Plan) -> list[str]:
-    """Return a warning for each port of a database that a rollback opens."""
+def check_reopened_databases(plan: Plan) -> list[Finding]:
+    """Return each port of a database that a rollback opens."""
     return [
-        f"after the rollback, {_describe_open_database(short, port)}"
+        Finding(OPEN, f"{change.name}:{port.target}", f"after the rollback, {_describe_open_database(short, port)}")
         for short, change in plan.services.items()
         for port in sorted(list_public_ports(change.spec) - list_public_ports(read(change.current, "Spec")))
         if port.database

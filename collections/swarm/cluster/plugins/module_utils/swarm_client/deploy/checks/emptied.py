@@ -1,0 +1,153 @@
+"""Finds the values and files that would become empty although no commit says so. No I/O.
+
+The files' reader says which input (resources/inputs.py) enters which part of a service. The deployed specs show what
+those parts have now, and the history shows whether the input had a value.
+"""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import re
+from collections.abc import Iterator
+
+from ...api.answers import Json
+from ...resources import blobs, inputs
+from ...resources.inputs import NOWHERE, PROJECT
+from ...rules.findings import Finding, Kind, Severity
+from ..changes import Plan
+from ..desired import EMPTY, OWN_HEADER, STAND_IN_HEADER, Blank, Desired, Use
+from ..state import State
+from .differences import find_entry, is_clean, is_same_commit, read_sources
+from .spec_parts import REST, WHOLE, Parts, read_both_versions
+
+EMPTIED = Kind(
+    "empty",
+    Severity.CONSENT,
+    "the variable or file",
+    "A deployed value or file would become empty or get its default, and no commit says so.",
+    flag="allow_empty",
+)
+_TEXTS = ("variable ", "label ", "config ", "file ")
+_SET_IT = "Set the variable, or store it for everybody with `swarm env set`."
+_ENTRY = re.compile(
+    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*("(?:[^"\\]|\\.)*"|'[^']*'|[^\r\n]*)""", re.MULTILINE | re.DOTALL
+)
+
+
+def read_entries(text: str) -> dict[str, str]:
+    """Return the variables of an env file that have a value, without the quotes around it."""
+    data = text.encode(errors="surrogateescape")
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        text = data.decode("utf-16", errors="replace")
+    text = re.sub(r"\r\n?", "\n", text.removeprefix("\ufeff"))
+    return {name: bare for name, value in _ENTRY.findall(text) if (bare := value.partition(" #")[0].strip(" '\""))}
+
+
+def check_emptied(desired: Desired, state: State, plan: Plan, origin: Json) -> Iterator[Finding]:
+    """Yield a finding for each input that loses its value."""
+    for name, fact in desired.variables.get("emptied", {}).items():
+        yield Finding(EMPTIED, name, fact, _SET_IT)
+    secrets = _find_emptied_secrets(desired, state)
+    for short, change in plan.services.items():
+        deployed, planned = read_both_versions(change, state, plan)
+        entry = find_entry(state, short)
+        for use in desired.variables.get("uses", ()):
+            name, part = use["name"], use["part"]
+            is_used = use["service"] == short or (not use["service"] and part in planned)
+            if not is_used or "choice" in use or _is_wanted(name, use.get("file", ""), entry, origin):
+                continue
+            subject = inputs.name_subject(name)
+            remedy = _SET_IT if inputs.is_variable(name) else f"Fill {use['file']}."
+            if part in secrets:
+                yield Finding(EMPTIED, subject, secrets[part], remedy)
+            elif _becomes_blank(part, deployed, planned):
+                text = f"the deployment would empty {part.removeprefix('variable ')}"
+                field = "Env" if part.startswith("variable ") else ""
+                yield Finding(EMPTIED, subject, desired.prefix_place(short, field, text), remedy)
+            elif _changes(part, deployed, planned) and (blank := _find_lost_reference(use, desired, entry, origin)):
+                fact = f"{blank['place']}: {name} is empty or not set, and the {part} of {change.name} would change"
+                yield Finding(EMPTIED, subject, fact, remedy)
+        lost = [part.partition(" ")[2] for part in deployed if part.startswith("variable ") and part not in planned]
+        yield from _check_env_files(short, sorted(lost), desired, entry, origin)
+        yield from _check_stand_ins(short, deployed, planned, desired)
+
+
+def _is_wanted(name: str, file: str, entry: Json, origin: Json) -> bool:
+    """Return whether an input had no value before either, or both of its values come from commits."""
+    before = read_sources(entry).get(name)
+    return before == NOWHERE or (before == PROJECT and is_clean(entry) and file in origin.get("Committed", ()))
+
+
+def _is_blank(text: str) -> bool:
+    """Return whether a text has only white space. `echo "$UNSET" > FILE` leaves a newline."""
+    return text == EMPTY.decode() or not text.strip()
+
+
+def _becomes_blank(part: str, deployed: Parts, planned: Parts) -> bool:
+    if not part.startswith(_TEXTS) or _is_blank(deployed.get(part, "")):
+        return False
+    return _is_blank(planned[part]) if part in planned else part.startswith("variable ")
+
+
+def _changes(part: str, deployed: Parts, planned: Parts) -> bool:
+    """Return whether a deployed part changes. The parts that many lines share say nothing about one variable."""
+    return part not in (REST, WHOLE, "build") and deployed.get(part, "") not in ("", planned.get(part))
+
+
+def _find_lost_reference(use: Use, desired: Desired, entry: Json, origin: Json) -> Blank | None:
+    """Return the reference that gives nothing to a part, if it had a value or its line expects one."""
+    had_value = use["name"] in read_sources(entry) or is_same_commit(origin, entry)
+    for blank in () if use["value"] else desired.variables["blanks"]:
+        if blank["name"] == use["name"] and (blank["default"] is None or (had_value and not blank["default"])):
+            return blank
+    return None
+
+
+def _find_emptied_secrets(desired: Desired, state: State) -> dict[str, str]:
+    """Return the fact about each secret that loses its content, by its part."""
+    removed = {blobs.strip_version(it["Name"]) for service in state.departed.values() for it in service["Blobs"]}
+    found = {}
+    for key, secret in desired.secrets.items():
+        name, fact = secret["name"], f"{desired.places[f'secrets/{key}']}: the new content is empty, but"
+        if secret["external"] or not _is_blank(base64.b64decode(desired.contents[f"secrets/{key}"]).decode("latin-1")):
+            continue
+        versions = [it for _number, it in blobs.versions(name, state.blobs["secret"].values(), state.stack)]
+        used = [it for it in versions if blobs.users_of("secret", it, state.services.values())]
+        for version in used:
+            if all(blobs.compare("secret", version, blank) != blobs.SAME for blank in (EMPTY, b"\n")):
+                found[f"secret {name}"] = f"{fact} secret {version['Spec']['Name']} has content"
+        if not used and name in removed:  # the remaining volumes may need that content
+            found[f"secret {name}"] = f"{fact} the secret may have had content before its services were removed"
+    return found
+
+
+def _check_env_files(short: str, lost: list[str], desired: Desired, entry: Json, origin: Json) -> Iterator[Finding]:
+    """Yield the lost variables that a missing or empty env file has given. Without a record, that may be all."""
+    step = desired.steps[short]
+    imported = step.get("replaced_env_files", {})  # `swarm env rm` looks the same, so these only warn
+    is_recorded = entry.get("Inputs") and not is_same_commit(origin, entry)
+    for file, text in (step.get("blank_env_files", {}) | imported).items():
+        given = {inputs.name_entry(variable, file): variable for variable in lost}
+        names = [name for name in given if not is_recorded or name in read_sources(entry)]
+        names = [name for name in names if not _is_wanted(name, file, entry, origin)]
+        fact = f"{text}, and the service would lose {', '.join(given[name] for name in names)}"
+        remedy = f"Fill the file, or run `swarm env import {file}` on a machine that has it."
+        for name in names:
+            finding = Finding(EMPTIED, inputs.name_subject(name), fact, remedy)
+            yield finding.to_warning() if file in imported else finding
+
+
+def _check_stand_ins(short: str, deployed: Parts, planned: Parts, desired: Desired) -> Iterator[Finding]:
+    """Yield the variables that a mounted env file loses because they were never stored."""
+    for part, text in planned.items():
+        if not part.startswith("file ") or not text.startswith(STAND_IN_HEADER):
+            continue
+        own = deployed.get(part, "")
+        if own.startswith(STAND_IN_HEADER):  # `swarm env rm` may delete the others
+            own = own.partition(f"\n{OWN_HEADER}\n")[2]
+        lost = sorted(read_entries(own).keys() - read_entries(text).keys())
+        names = [name for name in lost if not name.startswith("COMPOSE_")]
+        fact = f"the {part} would lose {', '.join(names)}, which the cluster does not store"
+        for name in names:
+            yield Finding(EMPTIED, name, desired.prefix_place(short, "Mounts", fact), "Run `swarm env import FILE`.")

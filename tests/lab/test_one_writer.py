@@ -164,6 +164,16 @@ async def test_a_task_waits_for_its_copy_and_then_takes_its_name(server, tmp_pat
     assert not await server.compose("up -d")
 
 
+async def test_compose_does_not_return_to_a_folder_whose_data_was_copied(server, tmp_path):
+    server.write(volumes=[f"{tmp_path}:/data"])
+    assert await server.compose("up -d") and await server.compose("stop")
+    await server.assign()
+    await server.runs()
+    await server.compose("down")
+    await server.reserves()
+    assert not await server.compose("up -d")
+
+
 async def test_a_copy_under_an_unknown_name_is_ended(server):
     server.write(container_name="store")
     await server.move_by_hand()

@@ -29,7 +29,7 @@ _UPDATES = {
 _AVAILABILITY = {"active": "{} accepts tasks again", "pause": "{} was paused", "drain": "{} was drained"}
 _MOVES = {
     Cause.NODE_LOST: "because the host was lost",
-    Cause.ENGINE_SILENT: "because its engine did not answer",
+    Cause.ENGINE_SILENT: "because its engine was shutting down or did not answer",
     Cause.DRAIN: "because the host was drained",
     Cause.REBALANCE: "to balance the hosts",
 }

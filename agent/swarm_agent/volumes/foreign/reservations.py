@@ -48,6 +48,15 @@ def learn_names(containers: Sequence[HostContainer], volumes: Iterable[EngineVol
     return names
 
 
+def learn_replaced(new_tasks: Iterable[HostContainer], containers: Iterable[HostContainer]) -> Names:
+    """Return the names of Compose's containers that had stopped before a task of the same service appeared.
+
+    That task may have a copy of their data, and Compose would start on the outdated original."""
+    owners = {task.service_name: name_owner(task) for task in new_tasks}
+    stopped = (it for it in containers if it.is_foreign and it.state == "exited")
+    return {it.name: owners[it.service_name] for it in stopped if it.service_name and it.service_name in owners}
+
+
 def _derive_names(task: HostContainer, labels: Mapping[str, Mapping[str, str]]) -> list[str]:
     """Return the default names, if the Compose project of the stack's name has created one of the task's volumes."""
     stack, _, service = name_owner(task).partition("/")

@@ -30,7 +30,7 @@ from .containers import (
     is_running,
     list_containers,
 )
-from .reservations import Names, learn_names, name_owner, release_names, reserve_names
+from .reservations import Names, learn_names, learn_replaced, name_owner, release_names, reserve_names
 from .starts import refuse_copy
 
 log = logging.getLogger(__name__)
@@ -50,6 +50,7 @@ class ForeignWatch:
     def __post_init__(self) -> None:
         self.writers: dict[str, list[ForeignWriter]] = {}  # by managed volume
         self._names: Names = {}  # they outlast the containers that they were learnt from
+        self._task_ids: set[str] = set()  # at the last look
         self._first_seen: dict[str, float] = {}  # by the id of a writer
         self._wake = asyncio.Event()
 
@@ -110,7 +111,9 @@ class ForeignWatch:
                 await is_set_within(self._wake, min(waits, default=None))
 
     async def _reconcile_names(self, containers: Sequence[HostContainer]) -> None:
-        owners = {name_owner(it) for it in containers if it.task_id and it.written}
+        tasks = [it for it in containers if it.task_id and it.written]
+        self._names |= learn_replaced((it for it in tasks if it.task_id not in self._task_ids), containers)
+        self._task_ids, owners = {it.task_id for it in tasks}, set(map(name_owner, tasks))
         self._names |= learn_names(containers, await EngineVolumes(self.engine).all() if owners else ())
         wanted = {name: owner for name, owner in self._names.items() if owner in owners}
         if needless := [it for it in containers if it.reserved_for and it.name not in wanted]:

@@ -32,6 +32,7 @@ from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.system import activation
 from swarm_agent.system.journal import JournalHandler
 from swarm_agent.system.reserve import RESERVE
+from swarm_agent.system.shutdown import is_host_stopping
 from swarm_agent.worker.engine_calls import Engine
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ log = logging.getLogger("swarm_agent")
 
 FATAL_TIMEOUT = 15.0  # seconds for an orderly stop after a fatal failure
 STOP_TIMEOUT = 30.0  # seconds for any other orderly stop, so that a hanging part does not block a restart
+SHUTDOWN_TIMEOUT = 25 * 60  # seconds for the tasks' grace periods; systemd forces a shutdown after 30 minutes
 REQUEST_GRACE = 2.0  # seconds for accepted requests at a stop; an open stream delays the stop by this much
 STORED_GRACE = 10.0  # seconds until stored sockets that nobody serves are closed, so that their clients fail fast
 
@@ -79,6 +81,15 @@ async def open_metrics(node: ClusterNode, address: str) -> asyncio.Server | None
         except (OSError, ValueError) as error:
             log.error("cannot serve metrics at %s: %s", address, error)
     return None
+
+
+async def stop_tasks_at_shutdown(node: ClusterNode) -> None:
+    """Stop the tasks if the whole host is stopping. They outlive any other stop of the agent."""
+    membership = node.membership
+    if membership is not None and membership.workload.started and await asyncio.to_thread(is_host_stopping):
+        log.info("the host is shutting down; stopping its tasks")
+        activation.notify(f"EXTEND_TIMEOUT_USEC={SHUTDOWN_TIMEOUT * 10**6}")
+        await membership.shut_down()
 
 
 async def run(settings: Settings) -> int:
@@ -126,6 +137,8 @@ async def serve(settings: Settings, listener: socket.socket, key_listener: socke
     code = await ended
     clock_watch.cancel()
     keys_file.cancel()
+    if code == 0:
+        await stop_tasks_at_shutdown(node)
     patience = FATAL_TIMEOUT if code else STOP_TIMEOUT
     loop.call_later(patience - 1, log_pending_tasks)
     give_up_after(patience, code)

@@ -205,7 +205,7 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
         case Cause.NODE_LOST:
             return f"node {node or 'of the previous task'} was lost"
         case Cause.ENGINE_SILENT:
-            return f"the engine of node {node or 'of the previous task'} did not answer"
+            return f"the engine of node {node or 'of the previous task'} was shutting down or did not answer"
         case Cause.REBALANCE:
             return f"node {node or 'of the previous task'} had more than its share of tasks (rebalancing)"
         case Cause.VOLUME:

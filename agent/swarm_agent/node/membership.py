@@ -20,6 +20,9 @@ from swarm_agent.identity.expiry import ExpiryWatch
 from swarm_agent.identity.renewal import Renewal
 from swarm_agent.identity.state import SavedState
 from swarm_agent.model.errors import NOT_A_MANAGER, Unavailable
+from swarm_agent.model.host.checks import SHUTDOWN, is_shutting_down
+from swarm_agent.model.host.reboots import is_rebooting
+from swarm_agent.model.objects import Fault
 from swarm_agent.model.session import Assignments, GetImage, NotWelcome, OpenStream, ToNode, Welcome
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.rpc.engine_streams import EngineStreams
@@ -46,6 +49,7 @@ ENGINE_PATIENCE = 3.0
 lost and replaces its tasks, although they may still run (manager/dispatcher/liveness.py)."""
 
 CHECKS_DELAY = 1.0  # seconds that the first checks wait for a session
+NOTICE_PATIENCE = 2.0  # seconds that a shutdown waits for the leader to store the notice of it
 HALT_INTERVAL = 2.0  # seconds between searches for tasks that were still starting when the node learned of its removal
 
 
@@ -70,6 +74,7 @@ class Membership:
         self._describer = Describer(node, self.workload, news.description_changed)
         self.welcomed = asyncio.Event()
         self.cloned = asyncio.Event()  # set when another host turns out to be this node
+        self._shutdown_known = asyncio.Event()  # set while the leader expects this host to go down
         self._on_clone = host.on_clone
         self._news = news
         self._leaving = False
@@ -156,6 +161,13 @@ class Membership:
         self._leaving = leave
         await self._parts.aclose()
 
+    async def shut_down(self) -> None:
+        """Tell the leader that this host shuts down, and stop its tasks. Call `stop` afterwards."""
+        if not self._shutdown_known.is_set():
+            self.workload.checks.declare(Fault(check=SHUTDOWN, lasting=True))
+            await is_set_within(self._shutdown_known, NOTICE_PATIENCE)
+        await self.workload.worker.shut_down()
+
     async def readmit(self, remotes: list[str], token: str) -> None:
         """Replace the expired certificate through one of these managers. Raises ClusterError, and changes nothing."""
         leader, certificate = await request_readmission(remotes, token, self.certificates.stored)
@@ -211,6 +223,10 @@ class Membership:
         if (managers, level) != (self.state.managers, self.state.level):
             self.node.save_state(managers=managers, level=level)
         self.welcomed.set()
+        if is_shutting_down(message.node) or is_rebooting(message.node):
+            self._shutdown_known.set()
+        else:
+            self._shutdown_known.clear()
         self.renewal.expect(message.root_ca, message.issuer)
         self.role.expect(message.node)
 

@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.model.network.rows import web_ports
 from swarm_agent.model.volume.project_folders import folder_images
-from swarm_agent.system.engine import EngineRefusal
+from swarm_agent.system.engine import EngineError, EngineRefusal
 
 from . import container_config
 from .ending import KILLED
@@ -22,15 +22,19 @@ from .tracked_task import TrackedTask
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 1.0  # between retries of a stop or removal that the engine refused
+LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
+LONGEST_LEAVE_GRACE = 20  # for a task that states its grace period; the whole leave has 30 s
 ALL_PORTS = range(1 << 16)
 
 
 async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
     """Disable traffic, drain open requests, then stop the container. All of it fits in the stop grace period:
     draining gets up to half, the container gets the rest."""
-    grace = container_config.stop_grace_seconds(tracked.task.spec.container_spec)
-    if tracked.host.longest_grace is not None:
-        grace = min(grace, tracked.host.longest_grace)
+    spec = tracked.task.spec.container_spec
+    grace = container_config.stop_grace_seconds(spec)
+    if tracked.host.is_leaving:
+        has_own_grace = spec is not None and spec.stop_grace_period is not None
+        grace = min(grace, LONGEST_LEAVE_GRACE if has_own_grace else LEAVE_GRACE)
     if tracked.row is not None and (tracked.row.active or tracked.row.early):
         await tracked.host.networks.deactivate(tracked.task.id)
         tracked.row = msgspec.structs.replace(tracked.row, active=False, early=False)
@@ -51,6 +55,15 @@ async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
     is_overdue = time.monotonic() - signalled >= grace
     await tracked.inspect()
     tracked.was_killed = is_overdue and tracked.view is not None and tracked.view.exit_code == KILLED
+
+
+async def stop_for_shutdown(tracked: TrackedTask) -> None:
+    """Stop the task's container, if it runs, without a report. The engine or systemd stops what remains."""
+    if tracked.view is not None and tracked.view.life is ContainerPhase.RUNNING:
+        try:
+            await stop_container(tracked, tracked.view)
+        except EngineError as error:
+            log.warning("task %s: cannot stop it for the shutdown: %s", tracked.task.id, error)
 
 
 async def withdraw_row(tracked: TrackedTask) -> None:

@@ -92,7 +92,7 @@ class RunnerContext:
     configs: dict[str, Config] = field(default_factory=dict)
     memory_kills: MemoryKills = field(default_factory=MemoryKills)
     complete: bool = False  # a manager has sent a complete assignment
-    longest_grace: int | None = None  # seconds; caps each task's grace period while the host leaves the cluster
+    is_leaving: bool = False  # the host leaves the cluster, which caps each task's grace period
     background: set[asyncio.Task[None]] = field(default_factory=set)  # cancelled when the worker stops
 
 

@@ -44,6 +44,7 @@ from .pull import Puller
 from .runner import PendingWork, Runner
 from .samples import DATA_ROOT
 from .statefile import StateFile
+from .stopping import stop_for_shutdown
 from .tracked_task import RunnerContext, TaskNetworks, TrackedTask
 
 log = logging.getLogger(__name__)
@@ -61,7 +62,6 @@ ACTIONS = ("start", "health_status", "unpause", "kill", "die", "destroy")  # the
 HARMLESS_SIGNALS = ("1", "10", "12")
 START_SECONDS = 10.0  # how long `start` waits for an engine that accepts connections but does not respond
 HALT_GRACE = 10  # seconds that tasks get to end when the node was removed
-LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
 LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
 
@@ -151,7 +151,7 @@ class Worker:
     async def remove_all(self) -> None:
         """Leave the cluster: stop all tasks, remove their containers and files, then stop the worker."""
         self._host.complete = True
-        self._host.longest_grace = LEAVE_GRACE
+        self._host.is_leaving = True
         for runner in list(self._runners.values()):
             runner.leave()
         self._discard_strays()
@@ -164,6 +164,13 @@ class Worker:
         self._runners.clear()
         await asyncio.to_thread(self._host.files.remove_all)
         await asyncio.to_thread(self._file.path.unlink, missing_ok=True)
+
+    async def shut_down(self) -> None:
+        """Stop the worker and the tasks' containers, because the host shuts down. Their ends are reported after the
+        boot, as after a loss of power: a program that obeys its stop signal has not finished its work."""
+        self._host.up.clear()  # no task that arrives from now on starts
+        await self.stop()
+        await asyncio.gather(*map(stop_for_shutdown, self._runners.values()))
 
     async def halt(self) -> None:
         """Stop the containers of all tasks, and remove none. What the engine refuses is left to the next call."""

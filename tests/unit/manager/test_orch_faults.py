@@ -6,8 +6,10 @@ import re
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.manager.control.levels import raise_to
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.predicates import is_live
+from swarm_agent.model import levels
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.model.specs import (
     ContainerSpec,
@@ -213,3 +215,18 @@ def test_a_flushed_firewall_makes_a_host_the_last_choice_and_an_untested_disk_do
     w.put(only := scheduler_world.task("db", spec=scheduler_world.placed("node.hostname==a")))
     w.plan()
     assert w.where(tasks)["a"] == on_a and w.task(only).node_id == "a"
+
+
+def test_a_host_that_shuts_down_gives_away_only_its_tasks_without_data():
+    async def scenario(w):
+        await w.store.update(lambda tx: raise_to(tx, levels.CURRENT))
+        web, old = await started(w)
+        store, writer = await started(w, mounts=[NFS], name="store")
+        for node_id in {old.node_id, writer.node_id}:
+            await fail(w, node_id, Fault(check="shutdown", lasting=True))
+        await w.until(lambda: old.id not in live(w, web), 3)
+        assert next(it for it in w.tasks(web) if it.id == old.id).stop_cause == "reboot"
+        await asyncio.sleep(60)
+        assert live(w, store) == [writer.id]
+
+    simulate(scenario)

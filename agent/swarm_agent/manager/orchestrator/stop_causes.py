@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.manager.predicates import UpdatePhase, is_drained, node_is_lost, update_state
-from swarm_agent.model.host.checks import engine_is_silent
+from swarm_agent.model.host.checks import engine_is_silent, is_shutting_down
 from swarm_agent.model.host.reboots import is_rebooting
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.ends import EndCause
@@ -19,7 +19,7 @@ def choose_stop_cause(service: Service, task: Task, node: Node | None, given: En
         return given
     if is_drained(node):
         return EndCause.DRAIN
-    if is_rebooting(node):
+    if is_rebooting(node) or is_shutting_down(node):
         return EndCause.REBOOT
     if engine_is_silent(node):
         return EndCause.ENGINE_SILENT

@@ -19,6 +19,7 @@ ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress
 MEMORY = "memory"
 LINK, DATA_PORT, LARGE_PACKETS = "link", "port", "mtu"  # of the paths between hosts
 PYTHON = "python"  # its fault also counts on a lost host, whose silence it explains
+SHUTDOWN = "shutdown"  # no test finds it; the agent reports it before it stops the tasks
 CLOCK, REPORT = "clock", "report"  # the leader runs these two
 
 STALLED_AFTER = 180  # seconds without progress after which a task is a problem
@@ -62,6 +63,12 @@ MEANINGS = {
         "{host} gets no new tasks, and its tasks without data are replaced on other hosts. "
         "On {host}, read `journalctl -u docker -u containerd`, and run `systemctl restart containerd docker`",
         Effect.REPLACE,
+    ),
+    SHUTDOWN: Meaning(
+        "{host} is shutting down",
+        "{host} gets no new tasks until it has booted, and its tasks without data are replaced on other hosts",
+        Effect.REPLACE,
+        severity="warning",
     ),
     STORAGE: Meaning(
         "{host} cannot write to the disk of {subject}",
@@ -150,6 +157,10 @@ def engine_is_silent(node: Node | None) -> bool:
 
 def is_of_silent_engine(fault: Fault) -> bool:
     return fault.check == ENGINE and not fault.untested
+
+
+def is_shutting_down(node: Node) -> bool:
+    return any(fault.check == SHUTDOWN for fault in node.faults)
 
 
 def storage_fails(node: Node) -> bool:

@@ -42,6 +42,7 @@ class HostChecks:
     def __init__(self, publish: Callable[[CheckReport], None]) -> None:
         self._publish = publish
         self._checks: list[_AddedCheck] = []
+        self._declared: list[Fault] = []
         self.faults: list[Fault] = []
         self.changes: Listeners[list[Fault]] = Listeners("the faults of this host")
 
@@ -59,6 +60,11 @@ class HostChecks:
         finding while it does not return. `confirm` and `clear`: see `CheckVerdict`."""
         hung = hung or partial(Fault, check=name, detail="the check timed out", untested=True)
         self._checks.append(_AddedCheck(name, test, hung, every, CheckVerdict(confirm, clear)))
+
+    def declare(self, fault: Fault) -> None:
+        """Report a fault at once, and until this process ends."""
+        self._declared.append(fault)
+        self._report()
 
     async def run(self) -> None:
         """Run the checks until cancelled."""
@@ -83,7 +89,8 @@ class HostChecks:
         self._report()
 
     def _report(self) -> None:
-        before, self.faults = self.faults, bounded(it for check in self._checks for it in check.verdict.faults)
+        found = [fault for check in self._checks for fault in check.verdict.faults]
+        before, self.faults = self.faults, bounded([*self._declared, *found])
         pending = sorted({check.name for check in self._checks if not check.verdict.is_known})
         self._publish(CheckReport(faults=self.faults, pending=pending))
         if before != self.faults:

@@ -27,6 +27,7 @@ SOCKET_UNIT = "swarm-agent.socket"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 SOCKET_FILE = f"/etc/systemd/system/{SOCKET_UNIT}"
 DROP_IN_FILE = f"{UNIT_FILE}.d/socket.conf"
+ENGINE_DROP_IN_FILE = "/etc/systemd/system/docker.service.d/swarm-shutdown.conf"
 ACTIVATION = "lib/python*/site-packages/swarm_agent/activation.py"
 """Exists in the folder of each version that takes its socket from systemd."""
 
@@ -58,6 +59,8 @@ DROP_IN_TEXT = """\
 [Unit]
 Requires={socket_unit}
 After={socket_unit}
+# In a shutdown, the router serves until the tasks have finished their requests.
+After=swarm-router.service
 
 [Service]
 # An agent of an older release binds the socket itself.
@@ -65,6 +68,13 @@ ExecStartPre=/bin/sh -c {script}
 # The agent's Python is gone. `systemctl status` keeps showing that, and the next client tries again.
 RestartPreventExitStatus={no_python}
 {access}"""
+
+ENGINE_DROP_IN_TEXT = """\
+# Written by the module swarm_agent.
+[Service]
+# If the host shuts down, the engine stops its containers despite live-restore. Otherwise this does nothing.
+ExecStop=-/usr/bin/env {python} -I -m swarm_agent.system.shutdown
+"""
 
 
 def files(unit: str, home: str, path: str, group: str, writable: list[str]) -> dict[str, str]:
@@ -79,6 +89,7 @@ def files(unit: str, home: str, path: str, group: str, writable: list[str]) -> d
     return {
         UNIT_FILE: unit.rstrip("\n") + "\n",
         DROP_IN_FILE: drop_in,
+        ENGINE_DROP_IN_FILE: ENGINE_DROP_IN_TEXT.format(python=_argument(f"{home}/current/bin/python")),
         SOCKET_FILE: SOCKET_TEXT.format(
             path=path.replace("%", "%%"), quoted_path=_argument(path), group=_argument(group or "root")
         ),

@@ -1,6 +1,6 @@
 ---
 # Removes the cluster: every host leaves it, and the agent, the router and their firewall rules are removed.
-# Engines and volumes stay, and so do the backups that the hosts keep.
+# Engines get their former options back. Volumes stay, and so do the backups that the hosts keep.
 #   ansible-playbook playbooks/reset.yml -e swarm_reset_confirm=yes
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
@@ -57,3 +57,8 @@
     - name: Remove the cluster's rules from the firewall
       swarm.cluster.swarm_firewall:
         state: absent
+
+    - name: Restore the engine's options
+      swarm.cluster.swarm_engine:
+        state: restored
+        options: "{{ swarm_engine_daemon_options }}"

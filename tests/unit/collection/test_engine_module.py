@@ -35,7 +35,8 @@ if [ "$1" = show ]; then
     printf 'LoadState=loaded\\nActiveState=%s\\nUnitFileState=enabled\\n' "$(cat active)"
 else
     echo "$1 live-restore=$(cat live)" >> log
-    test "$1" != reload || { sleep 0.3; grep -q '"live-restore": true' daemon.json && echo true > live; } &
+    test "$1" != reload || { sleep 0.3; grep -q '"live-restore": true' daemon.json && echo true > live
+        grep -q '"live-restore": false' daemon.json && echo false > live; } &
 fi""",
 }
 PROGRAMS = ("ip", "iptables", "modprobe", "apparmor_parser", "docker", "dockerd")
@@ -97,7 +98,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Host]:
     class Engine(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             state = {"LiveRestoreEnabled": "true" in (tmp_path / "live").read_text(), "Version": "26.1.5+dfsg1"}
-            body = json.dumps(state | host.info).encode()
+            body = json.dumps([{"Id": "own"}] if "/containers/json" in self.path else state | host.info).encode()
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -251,3 +252,47 @@ def test_a_stopped_engine_with_a_swarms_state_does_not_get_live_restore(host: Ho
     options = {"data-root": str(host.folder)}
     host.write(**{"active": "inactive", "swarm/docker-state.json": "{}", "daemon.json": json.dumps(options)})
     assert host.run()["options"] == options
+
+
+def test_restoring_gives_the_owners_file_back_and_restarts_nothing(host: Host) -> None:
+    host.engine("docker.io", "26.1.5")
+    config, own = host.folder / "daemon.json", '{ "mtu": 1400,   "debug": true }'
+    config.write_text(own)
+    config.chmod(0o600)
+    host.run(options={"mtu": 1300, "debug": None})
+    host.run(options={"mtu": 1200})
+    host.write(log="")
+    planned = host.run(check=True, state="restored")
+    assert host.log == [] and config.read_text() != own
+    assert host.run(state="restored")["actions"] == planned["actions"]
+    assert (config.read_text(), config.stat().st_mode & 0o777) == (own, 0o600)
+    assert host.log == ["reload live-restore=true"] and (host.folder / "live").read_text() == "false\n"
+    assert not host.run(state="restored")["changed"]
+
+
+def test_restoring_keeps_later_edits_and_the_place_of_the_data(host: Host) -> None:
+    host.engine("docker.io", "26.1.5")
+    options = host.run(options={"mtu": 1300, "data-root": "/srv/docker", "log-driver": "syslog"})["options"]
+    edits = {"mtu": 9000, "log-opts": {"syslog-facility": "daemon"}}
+    host.write(**{"daemon.json": json.dumps(options | edits)})
+    assert host.run(state="restored")["options"] == {"data-root": "/srv/docker", "log-driver": "syslog", **edits}
+
+
+def test_live_restore_without_a_record_goes_only_by_order(host: Host) -> None:
+    host.engine("docker.io", "26.1.5")
+    host.write(**{"daemon.json": '{"live-restore": true}', "live": "true"})
+    host.run(options={"debug": True})
+    told = host.run(state="restored")
+    assert told["options"] == {"live-restore": True} and "swarm_engine_daemon_options" in str(told["warnings"])
+    host.run(state="restored", options={"live-restore": False})
+    assert json.loads((host.folder / "daemon.json").read_text()) == {}
+
+
+@pytest.mark.parametrize(("entries", "reloads"), [(None, True), (["gate:host-gateway"], False)])
+def test_restoring_spares_a_host_gateway_that_is_in_use(host: Host, entries: list[str] | None, reloads: bool) -> None:
+    host.engine("docker.io", "28.5.2")
+    host.info = {"ServerVersion": "28.5.2", "HostConfig": {"ExtraHosts": entries}}
+    host.run()
+    host.write(log="")
+    assert "systemctl restart" in str(host.run(state="restored")["warnings"])
+    assert host.log == ["reload live-restore=true"] * reloads and not list(host.folder.glob("daemon.json*"))

@@ -70,7 +70,7 @@ def read(path):
 
 def render(options):
     """The text of a daemon.json."""
-    return json.dumps(options, indent=2, sort_keys=True) + "\n" if options else ""
+    return json.dumps(options, indent=2, sort_keys=True) + "\n"
 
 
 def changed_keys(before, after):

@@ -28,6 +28,16 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
 options:
+  state:
+    description:
+      - V(restored) undoes this module's changes to O(config), and neither installs nor restarts anything. An option
+        stays if it was edited since, or if the engine's data depends on it, as on C(data-root).
+      - "Releases before 0.9 kept no record. To remove their C(live-restore), set it to V(false) in O(options).
+        V(restored) ignores all other O(options)."
+    type: str
+    choices: [present, restored]
+    default: present
+    version_added: 0.9.0
   version:
     description:
       - Engine version, such as C(27.5.1), or a version prefix, such as C(27). By default, an installed engine is not
@@ -103,7 +113,7 @@ import re
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     ENGINE_SOCKET,
     complete_path,
@@ -212,10 +222,63 @@ def runs_another(module):
         return False
 
 
+def would_suffer_from_reload(info, options):
+    """Return whether a reload would break something that this host's containers use."""
+    if not engineconfig.is_damaged_by_reload(info.get("ServerVersion") or ""):
+        return False
+    engine = Client(ENGINE_SOCKET, 10)
+    try:
+        containers = [engine.get(f"/containers/{it['Id']}/json") for it in engine.get("/containers/json", all=True)]
+    except ClientError:
+        return True
+    entries = [entry for container in containers for entry in container["HostConfig"].get("ExtraHosts") or ()]
+    return "dns" in options or any(entry.endswith("host-gateway") for entry in entries)
+
+
+def turn_off_live_restore(unit, record, options):
+    """Return whether the running engine has turned the option off. A reload ignores an option that the file lacks."""
+    record.write(engineconfig.render({**options, "live-restore": False}))
+    unit.do("reload")
+    return any(read_engine_info().get("LiveRestoreEnabled") is False for _waited in poll(RELOAD_SECONDS, 0.1))
+
+
+def restore(module, unit, record, before):
+    """Undo the recorded changes without stopping a container. Returns the module's result."""
+    path, after = module.params["config"], record.plan_undo(before)
+    if after.get("live-restore") and "live-restore" not in record.changes:
+        if module.params["options"].get("live-restore") is False:
+            del after["live-restore"]
+        else:
+            module.warn(
+                f"live-restore stays on in {path}, because either you or a release before 0.9 turned it on. Docker's "
+                "swarm mode needs it off. For that, set it to false in swarm_engine_daemon_options and run this again."
+            )
+    if kept := [key for key, (owners, _ours) in record.changes.items() if after.get(key) != owners]:
+        module.warn(f"These options stay in {path}, because data or your later edits depend on them: {', '.join(kept)}")
+    keys = waiting = engineconfig.changed_keys(before, after)
+    actions = [f"restored {key} in {path}" for key in keys] + ([f"removed {record.path}"] if record.changes else [])
+    info = read_engine_info() if keys and unit.state()["active"] else {}
+    if info.get("LiveRestoreEnabled") and not after.get("live-restore") and not would_suffer_from_reload(info, before):
+        actions.append(f"reloaded {unit.name}")
+        needs_restart_after_reload(module, info, after)  # without live-restore, it only warns
+        if module.check_mode or turn_off_live_restore(unit, record, before):
+            waiting = [key for key in keys if key != "live-restore"]
+    if info and waiting:
+        module.warn(
+            f"The running engine keeps its values of {', '.join(waiting)}. "
+            f"When its containers may stop, run: systemctl restart {unit.name}"
+        )
+    if actions and not module.check_mode:
+        record.finish_undo(after)
+    diff = {"before": {key: before.get(key) for key in keys}, "after": {key: after.get(key) for key in keys}}
+    return {"changed": bool(actions), "actions": actions, "packages": {}, "options": after, "diff": diff}
+
+
 def main():
     complete_path()
     module = AnsibleModule(
         argument_spec={
+            "state": {"type": "str", "choices": ["present", "restored"], "default": "present"},
             "version": {"type": "str"},
             "packages": {"type": "list", "elements": "str"},
             "options": {"type": "dict", "default": {}},
@@ -227,6 +290,12 @@ def main():
     asked, path, unit = module.params, module.params["config"], Unit(module, module.params["service"])
     packages, dockerd = Packages(module), module.get_bin_path("dockerd")
     before, state = read(module, path), unit.state()
+    try:
+        record = EngineChanges(path)
+    except ValueError as error:
+        module.fail_json(msg=f"Cannot read {path}.swarm-changes: {error}. Without that file, no option is restored.")
+    if asked["state"] == "restored":
+        module.exit_json(**restore(module, unit, record, before))
     after = engineconfig.overlay(before, asked["options"])
     info = read_engine_info() if state["active"] else {}
     spares_swarm = after.get("live-restore") and engineconfig.is_in_swarm_mode(info, before)
@@ -272,7 +341,7 @@ def main():
     }
     if not module.check_mode:
         if keys:
-            write_atomically(path, engineconfig.render(after), 0o644)
+            record.apply(before, after)
         # Enable live-restore before this module or a package restarts the engine.
         if reloads:
             reload_options(module, unit, bool(after.get("live-restore")))

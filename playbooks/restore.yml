@@ -52,7 +52,8 @@
         that: restore_state.local_state == 'inactive'
         fail_msg: >-
           {{ inventory_hostname }} is in a cluster ({{ restore_state.local_state }}). If that cluster is lost, first run
-          this on the host: docker --context swarm swarm leave --force.
+          this on the host: docker --context swarm swarm leave --force. That removes the host's tasks, and erases its copy
+          of the cluster's services and secrets.
         quiet: true
 
     - name: Restore the backup and clean up

@@ -146,7 +146,7 @@ def test_removing_a_host_adopting_its_swarm_and_adding_it_again(first: Host, lab
     try:
         third.exec(SWARM.replace("ADDRESS", third.address), timeout=120)
         stopped = play("site.yml", "--tags", "preflight", check=False).stdout
-        assert "the engine is in Docker's own swarm mode" in stopped and "docker swarm leave --force" in stopped
+        assert "the engine is in Docker's own swarm mode" in stopped and "from-swarm.md" in stopped
         plan = verb("adopt", "-e", "swarm_adopt_from=host3")
         assert changes(plan) == 0 and "created service legacy" in plan
         assert "service guarded lacks secret legacy_key" in plan

@@ -102,7 +102,7 @@ class StateFolder:
             return None
         except msgspec.MsgspecError as error:
             raise StateError(
-                f"{self._state} cannot be read ({error}); restore it from a backup, or remove the folder "
+                f"{self._state} cannot be read ({error}); restore it from a backup, or rename the folder "
                 f"{self.root} to make this host forget its cluster"
             ) from None
 

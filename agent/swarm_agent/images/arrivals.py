@@ -68,6 +68,10 @@ class Arrivals:
         """Whether the image came from another host."""
         return image in self.known and self.known[image].way == RECEIVED
 
+    def has_given(self, image: str, tag: str) -> bool:
+        """Return whether the image came from another host with this tag. Any other tag is the owner's."""
+        return image in self and tag in (self.known[image].tag, *self.known[image].earlier_tags)
+
     async def find(self, reference: str) -> ImageInfo | None:
         """The image that was received for this reference, if it is still here. Raises EngineError."""
         for image, arrival in list(self.known.items()):

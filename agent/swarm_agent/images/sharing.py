@@ -280,7 +280,7 @@ class ImageSharing:
         if ":" not in name.rpartition("/")[2]:
             return f"{name}:{image.removeprefix('sha256:')[:SHORT_ID]}"
         there = await find(self.engine, name)
-        is_free = there is None or there.id == image or there.id in self.arrivals
+        is_free = there is None or there.id == image or self.arrivals.has_given(there.id, name)
         if is_free and digest_in(reference) in ("", image):
             return name
         return f"{name}-{image.removeprefix('sha256:')[:SHORT_ID]}"

@@ -59,7 +59,7 @@ class DiskFailed(FatalError):
 
 
 REJOIN = (
-    "If other managers have a quorum: remove this node from the cluster, delete the directory and join again. If it is "
+    "If other managers have a quorum: remove this node from the cluster, rename the directory and join again. If it is "
     "the only manager: restore a backup"
 )
 

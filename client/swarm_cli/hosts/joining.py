@@ -18,6 +18,7 @@ from pathlib import Path
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
 from swarm_client.rules import router_vrrp
+from swarm_client.rules.remedies import FORCED_LEAVE
 from swarm_client.transport import clusters
 from swarm_client.transport.clusters import Cluster
 
@@ -265,7 +266,7 @@ def refuse_members(operation: Operation, new: list[Server], draft: Path) -> None
             raise ClientError(
                 f"these servers are already in a cluster, so nothing was changed: {', '.join(members)}\n"
                 "To work with that cluster, use `swarm cluster add NAME INVENTORY` or --host ssh://MANAGER.\n"
-                "To take a server out of it, run there: docker --context swarm swarm leave --force"
+                f"To take a server out of it, run there: {FORCED_LEAVE}"
             )
 
 

@@ -4,7 +4,7 @@ swarm_findings: "{{ ansible_play_batch | swarm.cluster.variable_findings(hostvar
 # The node for drain.yml and remove_node.yml. The inventory plugin sets swarm_node too, to a dictionary.
 swarm_named_node: "{{ (node | default('') if swarm_node is mapping else swarm_node) | string }}"
 
-# The folder that the role certificates protects and reset.yml deletes.
+# The folder that the role certificates protects and reset.yml cleans.
 swarm_state_dir: "{{ swarm_certificates_state_dir or swarm_agent_settings.state_dir | default('/var/lib/swarm-agent') }}"
 
 # All variables that you can set in an inventory, in group_vars or with -e, in the format of a module's argument spec.
@@ -130,7 +130,8 @@ swarm_variables:
   swarm_certificates_state_dir:
     old_name: certificates_state_dir
     description: >-
-      Folder on the hosts that only root may read and that C(reset.yml) deletes. Empty means the agent's state folder.
+      Folder on the hosts that only root may read and from which C(reset.yml) deletes the agent's files.
+      Empty means the agent's state folder.
       To move the agent's state, set C(state_dir) in C(swarm_agent_settings).
     type: str
     default: ""

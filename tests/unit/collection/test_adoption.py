@@ -143,7 +143,7 @@ def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: 
     )
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
-    for name in ("UNIT_FILE", "SOCKET_FILE", "DROP_IN_FILE"):
+    for name in ("UNIT_FILE", "SOCKET_FILE", "DROP_IN_FILE", "ENGINE_DROP_IN_FILE"):
         path = tmp_path / name if name in ("UNIT_FILE", "SOCKET_FILE") else tmp_path / f"{name}.d" / "file"
         path.parent.mkdir(exist_ok=True)
         path.write_text("[Unit]")
@@ -152,14 +152,15 @@ def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: 
     (tmp_path / "needrestart.d" / "file").touch()
     monkeypatch.setattr(needrestart, "FILES", {str(tmp_path / "needrestart.d" / "file"): ("", 0o644)})
     (tmp_path / "docker.sock").touch()
-    (tmp_path / "home" / "v1").mkdir(parents=True)
-    (tmp_path / "home" / "current").symlink_to("v1")
+    (tmp_path / "home" / "swarm-agent-1").mkdir(parents=True)
+    (tmp_path / "home" / "swarm-agent-1" / "pyvenv.cfg").touch()
+    (tmp_path / "home" / "current").symlink_to("swarm-agent-1")
     (tmp_path / "state").mkdir()
     arguments = {"state": "absent", "home": str(tmp_path / "home"), "config": str(tmp_path / "agent.toml"),
                  "state_dir": str(tmp_path / "state"),
                  "settings": {"socket": str(tmp_path / "docker.sock")}}  # fmt: skip
     told = run_module("swarm_agent", arguments, True)
-    assert told["changed"] and told["previous"] == "v1" and (tmp_path / "home").exists()
+    assert told["changed"] and told["previous"] == "swarm-agent-1" and (tmp_path / "home").exists()
     done = run_module("swarm_agent", arguments, False)
     assert done["actions"] == told["actions"]
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "told"]

@@ -301,3 +301,11 @@ async def test_only_the_last_request_for_sources_waits_long_for_the_leader(clust
     target.post = answer_after_half_a_minute
     assert (await target.offer(REFERENCE)).ticket is None
     assert (await target.offer(REFERENCE, everywhere=True)).ticket is not None
+
+
+@pytest.mark.parametrize(("came_as", "tag"), [("app:1", "app:1"), ("other:1", "app:1-ab")])
+async def test_a_new_image_does_not_take_a_tag_that_the_owner_gave(cluster: Cluster, came_as: str, tag: str) -> None:
+    cluster.loaded.append(b"")
+    target = await cluster.member("target")
+    target.arrivals.add(IMAGE, Arrival(came_as, came_as, 0))
+    assert await target._tag("sha256:ab", "app:1@sha256:ab") == tag

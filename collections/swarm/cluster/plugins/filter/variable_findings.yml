@@ -29,4 +29,5 @@ RETURN:
     description:
       - C(problems) has a message for each invalid value or key, and C(misspelt) for each name that is almost a variable.
       - C(renamed) lists the old names that are set.
+      - C(old_names) has a warning for each of those that takes effect and has more than one word.
     type: dict

@@ -21,6 +21,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.files import write_a
 # The libraries of a manager and of a notification. All others would double the time of an installation.
 COMPILED = ("aiohttp", "apprise", "cryptography", "markdown", "oauthlib", "requests", "urllib3", "yaml")
 COMMANDS = ("swarm-agent", "swarmctl")
+SET_ASIDE = ".before-swarm-agent"  # ends the name of another program that had the name of a command
 MARKER = ".complete"
 SCRIPT = """#!{python}
 import sys
@@ -132,6 +133,9 @@ class Home:
     def activate(self, version):
         """Point `current` and the commands to the version. Each link is replaced atomically."""
         replace_link(version, self.link)
+        for command in self._foreign_commands():
+            os.replace(command, command + SET_ASIDE)
+            self.module.warn(f"Another program was at {command}. It is {command}{SET_ASIDE} until the uninstall.")
         for command, target in self._commands():
             replace_link(target, command)
 
@@ -142,14 +146,36 @@ class Home:
 
     def prune(self, keep):
         """Remove versions that are neither in use nor among the newest `keep` others."""
-        names = [name for name in os.listdir(self.path) if name.startswith("swarm-agent-") and name != self.current()]
+        names = [name for name in self._versions() if name != self.current()]
         names.sort(key=lambda name: os.path.getmtime(os.path.join(self.path, name)), reverse=True)
         for name in names[keep:]:
             shutil.rmtree(os.path.join(self.path, name), ignore_errors=True)
 
+    def _versions(self) -> list[str]:
+        found = glob.glob(os.path.join(glob.escape(self.path), "swarm-agent-*", "pyvenv.cfg"))
+        return sorted(os.path.basename(os.path.dirname(path)) for path in found)
+
+    def has_foreign_link(self) -> bool:
+        """Return whether `current` belongs to another program."""
+        return os.path.lexists(self.link) and not self.current().startswith("swarm-agent-")
+
+    def list_own_entries(self) -> list[str]:
+        """Return the names in the folder that are the agent's. The folder may be another program's too."""
+        return self._versions() + ([] if self.has_foreign_link() else ["current"])
+
     def commands(self):
-        """Paths of the commands that this module links."""
-        return [path for path, _target in self._commands()]
+        """Paths of the commands that this module has linked, also into another folder."""
+        links = [path for path, _target in self._commands() if os.path.islink(path)]
+        return [path for path in links if os.readlink(path).endswith(f"/current/bin/{os.path.basename(path)}")]
+
+    def _foreign_commands(self) -> list[str]:
+        return [path for path, _target in self._commands() if os.path.lexists(path) and path not in self.commands()]
+
+    def put_commands_back(self) -> None:
+        """Give the programs that `activate` has set aside their names again, if these are free."""
+        for path, _target in self._commands():
+            if os.path.lexists(path + SET_ASIDE) and not os.path.lexists(path):
+                os.rename(path + SET_ASIDE, path)
 
     def _commands(self):
         return [(os.path.join(self.bin_path, name), os.path.join(self.link, "bin", name)) for name in COMMANDS]

@@ -45,6 +45,13 @@ class Context:
         except (OSError, ValueError):
             return None
 
+    def is_foreign(self) -> bool:
+        """Return whether the user has made this context, for another endpoint."""
+        content = self.read()
+        if not content or (content.get("Metadata") or {}).get("Description") == DESCRIPTION:
+            return False
+        return bool(content.get("Endpoints", {}).get("docker", {}).get("Host") != ENDPOINT)
+
     def write(self, content):
         """Replace the file atomically. None removes the context."""
         if content is None:
@@ -75,6 +82,16 @@ def acting_as(user):
         os.setegid(gid)
 
 
+def find_foreign(name: str) -> list[str]:
+    """Return the `users` who have a context of their own under this name."""
+    owners = []
+    for user in users() if name else []:
+        with acting_as(user) as home:
+            if Context(name, os.path.join(home, ".docker")).is_foreign():
+                owners.append(user)
+    return owners
+
+
 def ensure(name, present, check):
     """Create or remove the cluster's context for all `users`. Returns a sentence for each change."""
     actions = []
@@ -82,7 +99,7 @@ def ensure(name, present, check):
         with acting_as(user) as home:
             context = Context(name, os.path.join(home, ".docker"))
             before, after = context.read(), context.wanted() if present else None
-            if before != after:
+            if before != after and not context.is_foreign():
                 actions.append(f"{'created' if present else 'removed'} the Docker context {name} of {user}")
                 if not check:
                     context.write(after)

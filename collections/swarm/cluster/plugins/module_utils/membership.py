@@ -9,7 +9,7 @@ the one that still runs. So no cluster is created while any host is a member of 
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import FORCED_LEAVE, Action
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
 
 
@@ -115,7 +115,7 @@ def _expiry_problem(inside: dict, ruling: list, managers: list) -> str:
     if ruling and ruling[0] not in expired:
         return (
             f"{listed} The cluster of {ruling[0]} does not have their nodes. To add them as new nodes, run on each: "
-            "docker --context swarm swarm leave --force"
+            f"{FORCED_LEAVE}"
         )
     if locked := [name for name, info in inside.items() if info["local_state"] == "locked"]:
         return f"{listed} First unlock {', '.join(locked)}: docker --context swarm swarm unlock"
@@ -130,7 +130,7 @@ def _state_problem(states):
         return ""
     return (
         f"These hosts are locked, pending or in an error state: {', '.join(stuck)}. Unlock a locked manager, "
-        f"wait for a pending host, or run on the host: docker --context swarm swarm leave --force"
+        f"wait for a pending host, or run on the host: {FORCED_LEAVE}"
     )
 
 
@@ -138,7 +138,7 @@ def _cluster_problem(inside, ruling):
     if inside and not ruling:
         return (
             f"This run includes no manager of the cluster that these hosts are in: {', '.join(inside)}. Add one of its "
-            f"managers to the group managers, or run on the hosts: docker --context swarm swarm leave --force"
+            f"managers to the group managers, or run on the hosts: {FORCED_LEAVE}"
         )
     clusters = {}
     for name in ruling:
@@ -153,6 +153,6 @@ def _cluster_problem(inside, ruling):
     if strangers:
         return (
             f"These hosts are in a different cluster than {ruling[0]}: {', '.join(strangers)}. Run on each of them: "
-            f"docker --context swarm swarm leave --force"
+            f"{FORCED_LEAVE}"
         )
     return ""

@@ -13,6 +13,8 @@ from __future__ import annotations
 import json
 import struct
 
+from ansible_collections.swarm.cluster.plugins.module_utils.preflight import NEW_MACHINE_ID
+
 MANAGER_PORT, GOSSIP_PORT, VXLAN_PORT = 2377, 7946, 4789
 WIREGUARD_PORT = 4790  # only for encryption
 PORTS = {"manager": MANAGER_PORT, "gossip": GOSSIP_PORT, "vxlan": VXLAN_PORT, "encrypted": WIREGUARD_PORT}
@@ -130,7 +132,7 @@ def evaluate(reports, managers):
             one, other = reports[first], reports[second]
             if one["machine_id"] and one["machine_id"] == other["machine_id"]:
                 add("machine id", [first, second], f"both have {one['machine_id']}",
-                    "on one of them: rm /etc/machine-id && systemd-machine-id-setup, then reboot")  # fmt: skip
+                    f"on one of them: {NEW_MACHINE_ID}")  # fmt: skip
             ahead = skew(one, other)
             if ahead is not None and abs(ahead) > ALLOWED_SKEW:
                 word = "ahead of" if ahead > 0 else "behind"

@@ -29,7 +29,8 @@ LOCK_SECONDS = 300  # cloud-init and apt-daily hold apt's locks for minutes on a
 LOCK_PAUSE = 2
 LOCK_FILES = ("/var/lib/dpkg/lock-frontend", "/var/lib/apt/lists/lock")
 _LOCKED = "Could not get lock"
-_ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
+# After any installation, needrestart would restart all services of the host that have an outdated library.
+_ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C", "NEEDRESTART_SUSPEND": "1"}
 
 
 def upstream(version):

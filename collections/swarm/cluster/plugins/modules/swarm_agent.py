@@ -35,6 +35,7 @@ options:
     description:
       - Whether the agent should be installed. V(absent) stops the agent and removes its versions, unit, settings and
         commands, the router and the user C(swarm-access). The host should leave its cluster first.
+      - Other files in O(home) and O(state_dir) stay.
     type: str
     choices: [present, absent]
     default: present
@@ -222,6 +223,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     data_tools,
     feature_level,
     needrestart,
+    own_files,
     router_address,
     router_host,
 )
@@ -334,10 +336,16 @@ def remove(module, home, units):
     actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
     if state["enabled"]:
         actions.append(f"disabled {SERVICE}")
-    written = [agent_units.UNIT_FILE, agent_units.SOCKET_FILE, agent_units.DROP_IN_FILE, *needrestart.FILES]
+    drop_ins = [agent_units.DROP_IN_FILE, agent_units.ENGINE_DROP_IN_FILE, *needrestart.FILES]
+    written = [agent_units.UNIT_FILE, agent_units.SOCKET_FILE, *drop_ins]
     files = [*written, module.params["config"], setting(module, "socket", SOCKET), *home.commands()]
-    folders = [home.path, *find_reserves(module.params["state_dir"]), module.params["state_dir"]]
-    gone = [path for path in (*files, *folders) if path and os.path.lexists(path)]
+    state_dir = module.params["state_dir"] or ""
+    files += find_reserves(state_dir)
+    for folder, own in ((home.path, home.list_own_entries()), (state_dir, own_files.list_state_entries(state_dir))):
+        files += own_files.plan_removal(folder, own)
+        if os.path.isdir(folder) and folder not in files:
+            module.warn(f"{folder} stays, because it is not the agent's alone.")
+    gone = [path for path in files if os.path.lexists(path)]
     actions += [f"removed {path}" for path in gone]
     actions += contexts.ensure(module.params["context"], False, module.check_mode)
     if module.check_mode:
@@ -352,7 +360,8 @@ def remove(module, home, units):
             shutil.rmtree(path)
         elif os.path.lexists(path):  # an agent that binds its socket removes it
             os.unlink(path)
-    for path in {agent_units.DROP_IN_FILE, *needrestart.FILES}.intersection(gone):
+    home.put_commands_back()
+    for path in set(drop_ins).intersection(gone):
         with contextlib.suppress(OSError):  # not empty
             os.removedirs(os.path.dirname(path))
     if actions:
@@ -430,6 +439,23 @@ class Installation:
         self.module.no_log_values.add(key)
         return key
 
+    def check_names(self):
+        """Fail if the agent would replace something that is not its own."""
+        state_dir, context = setting(self.module, "state_dir", STATE_DIR), self.module.params["context"]
+        refusals = []
+        if self.home.has_foreign_link():
+            refusals.append(f"{self.home.link} belongs to another program. Set swarm_agent_home to another folder.")
+        if f'"{state_dir}"' not in self.config.found and (taken := own_files.find_taken_names(state_dir)):
+            refusals.append(f"The agent would replace {', '.join(taken)} in {state_dir}. Choose another state_dir.")
+        if not self.found.previous and (owners := contexts.find_foreign(context)):
+            refusals.append(
+                f"The Docker context {context} of {' and '.join(owners)} leads to another engine, which would get the "
+                f"commands meant for this cluster. Rename it: docker context create NAME --from {context} && "
+                f"docker context rm {context}"
+            )
+        if refusals:
+            self.module.fail_json(msg="\n".join(refusals), refused=True)
+
     def check_version(self):
         """Fail if the cluster would refuse the installed version, or that version the settings."""
         level = feature_level.of_installed(os.path.join(self.home.path, self.version))
@@ -472,6 +498,7 @@ def install(module, job):
     params, result = module.params, job.result()
     if not result["changed"]:
         return result
+    job.check_names()
     if not job.found.installed and not params["remote_archive"] and not module.check_mode:
         # Nothing has changed yet. The action plugin copies the archive and calls again.
         module.exit_json(**{**result, "changed": False, "needs_archive": True})

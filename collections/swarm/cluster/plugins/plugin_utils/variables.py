@@ -102,12 +102,23 @@ def misspellings(names, table):
     ]
 
 
+def describe_old_names(variables, table):
+    """One sentence for each old name that takes effect on a host. It may be meant for another role."""
+    in_use = {name: name_in_use(variables, name, option) for name, option in table.items()}
+    return [
+        f"{old} takes effect as the old name of {name}. Rename it, or if it belongs to another role, set {name} too"
+        for name, old in in_use.items()
+        if old != name
+    ]
+
+
 def variable_findings(hosts, hostvars, table):
     """Validate these hosts' variables. Returns sentences in "problems" and "misspelt", and old names in "renamed"."""
-    problems, names = {}, set()
+    problems, names, old_names = {}, set(), set()
     for host in hosts:
         variables = hostvars[host]
         names.update(variables)
+        old_names.update(describe_old_names(variables, table))
         for problem in host_problems(variables, table):
             problems.setdefault(problem, []).append(host)
     for host, problem in address_problems(hosts, hostvars):
@@ -115,6 +126,7 @@ def variable_findings(hosts, hostvars, table):
     return {
         "problems": [f"{', '.join(affected)}: {problem}" for problem, affected in problems.items()],
         "misspelt": misspellings(names, table),
+        "old_names": sorted(old_names),
         "renamed": sorted(names & {option.get("old_name") for option in table.values()}),
     }
 

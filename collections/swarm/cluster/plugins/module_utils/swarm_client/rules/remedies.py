@@ -15,6 +15,10 @@ from dataclasses import dataclass
 
 DISASTERS_PAGE = "docs/how-to/disasters.md"
 PROTECTION_PAGE = "docs/how-to/protect-backups.md"
+FORCED_LEAVE = (
+    "docker --context swarm swarm leave --force\n"
+    "That removes the host's tasks. On a cluster's last manager, it also erases all services and secrets."
+)
 VARIABLE, COMMAND = "SWARM_FRONT_END", "command"
 _in_command = ContextVar("in_command", default=False)
 

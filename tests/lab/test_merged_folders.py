@@ -154,7 +154,7 @@ def test_writes_to_content_are_a_problem_stop_commands_and_are_taken_over(lab, m
     eventually(lambda: "swarm.volumes.merged" in manager.exec("swarmctl status", check=False).out, 90)
 
     site.write("www/page", "2")
-    assert "--drop-writes" in site.deploy()
+    assert "--allow writes:" in site.deploy()
     site.declare(**web, labels={"swarm.volumes.merged": "/www"})
     assert "warning: an ended task" not in site.swarm("deploy 2>&1")
     assert site.files() == {"page": "2", "other": "mine", "upload": "mine"}

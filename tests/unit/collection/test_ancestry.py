@@ -75,7 +75,7 @@ async def test_a_slow_pipeline_stops(team, deployed, first_is_full, late_is_full
         assert "commit" not in (await team.deploy(tag, full=first_is_full)).replace("commit:", "")
     refusal = await team.deploy("a", code=1, full=late_is_full)
     assert finding in refusal and team.running() == deployed[-1]
-    assert "with --allow-older" in refusal and "`swarm rollback` cannot restore" in refusal
+    assert "--allow older:" in refusal and "`swarm rollback` cannot restore" in refusal
     assert finding in await team.shop("deploy --allow-older") and team.running() == "a"
     assert "s3cret" not in json.dumps((await team.shop.door.call("GET", f"{PATH}?stack=shop"))[1])
 
@@ -90,7 +90,7 @@ async def test_a_commit_without_changes_still_stops_the_one_that_it_reverts(team
 async def test_a_deployment_of_some_services_finds_its_commit_in_the_history(team, monkeypatch):
     for tag in "ab":
         await team.deploy(tag)
-    monkeypatch.setattr("swarm_cli.project.deploy.limit_origin", lambda origin, _: limit_origin(origin, ["web"]))
+    monkeypatch.setattr("swarm_client.deploy.desired.limit_origin", lambda origin, _: limit_origin(origin, ["web"]))
     assert "`swarm rollback 1`" in await team.deploy("a", code=1)
 
 
@@ -181,6 +181,6 @@ async def test_the_module_stops_too_but_not_for_a_stack_file(team, module):
         }
         return await module("swarm_stack", name="shop", mode=mode, definition={"x": 1}, wait=False, **given, **more)
 
-    assert "allow_older" in (await deployed("compose", check=True))["msg"]
+    assert "--allow older:" in (await deployed("compose", check=True))["msg"]
     assert (await deployed("stack", check=True))["changed"]
     assert (await deployed("compose", allow_older=True))["changed"] and team.running() == "a"

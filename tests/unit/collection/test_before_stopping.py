@@ -14,6 +14,7 @@ from swarm_client.deploy.changes import Repeat
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.planning import make_plan
 from swarm_client.deploy.state import Image
+from tests.support.findings import refusals_of
 from tests.unit.api.kit import HttpEngine, make_node
 
 from .test_deploy_plan import EMPTY, deployed, planned
@@ -117,7 +118,7 @@ async def test_an_emptied_secret_needs_a_flag(shop, text):  # noqa: F811
     await shop.deploy(1)
     (shop.folder / "key").write_text(text)
     refusal = await shop("deploy", code=1)
-    assert "secret shop_key_v1" in refusal and "--allow-empty" in refusal and shop.key() == "key 1"
+    assert "secret shop_key_v1" in refusal and "--allow empty:" in refusal and shop.key() == "key 1"
     await shop("deploy --allow-empty")
     assert "no changes" in await shop("deploy")
 
@@ -128,7 +129,7 @@ async def test_an_emptied_env_file_needs_a_flag(shop, text):  # noqa: F811
     await shop.deploy(1, env_file="a.env")
     (shop.folder / "a.env").write_text(text)
     refusal = await shop("deploy", code=1)
-    assert "a.env is empty" in refusal and "lose A." in refusal and "--allow-empty" in refusal
+    assert "a.env is empty" in refusal and "lose A." in refusal and "--allow empty:" in refusal
     await shop("deploy --allow-empty")
     await shop.deploy(1, env_file="a.env", command="other")
 
@@ -150,13 +151,13 @@ def test_a_build_without_its_files_does_not_replace_a_deployed_one(tmp_path, con
     build = {"context": str(tmp_path / context), "dockerfile_inline": "FROM base"}
     desired = Desired("s", contents={}, **translated({"a": {"build": build}}))
 
-    def plan(state, **options):
-        return make_plan(desired, replace(state, images={"a": Image("", folders=[])}), Options(**options))
+    def plan(state):
+        return make_plan(desired, replace(state, images={"a": Image("", folders=[])}), Options())
 
     running = deployed({"a": {}})
-    assert [cause in text for text in plan(running).refusals] == ([True] if cause else [])
-    for allowed in (plan(running, allow_empty=True), plan(EMPTY)):
-        assert not allowed.refusals and [cause in text for text in allowed.warnings] == ([True] if cause else [])
+    assert [cause in text for text in refusals_of(plan(running))] == ([True] if cause else [])
+    assert not refusals_of(plan(running), allow_empty=True) and not refusals_of(plan(EMPTY))
+    assert [cause in it.fact for it in plan(EMPTY).findings] == ([True] if cause else [])
 
 
 def test_a_missing_dockerfile_names_its_unfetched_submodule(tmp_path):

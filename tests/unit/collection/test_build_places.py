@@ -58,7 +58,7 @@ def reviewed(tmp_path):
             state, images={"web": Image("i@1" if built else "", platforms.find_build_platforms(digest, desired, state))}
         )
         plan = make_plan(desired, state, options)
-        refusal = "".join(platforms.review_platforms(desired, state, options, plan))
+        refusal = "".join(map(str, platforms.review_platforms(desired, state, options, plan)))
         return refusal, " ".join(plan.notes), plan.services["web"].spec
 
     return review

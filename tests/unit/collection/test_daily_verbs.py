@@ -15,6 +15,8 @@ from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.volumes import Volume
 from swarm_cli.project import cp
+from swarm_client.rules.findings import Finding
+from swarm_client.rules.grants import REJECTED
 from tests.unit.api.kit import make_node
 
 from .test_history import shop  # noqa: F401
@@ -158,7 +160,7 @@ async def test_a_stop_that_times_out_names_the_services_that_still_run(cli):
 
 async def test_a_stop_does_not_judge_the_rest_of_the_spec(cli, monkeypatch):
     await cli.deploy(1)
-    monkeypatch.setattr("swarm_cli.project.scaling.ask_cluster", lambda *_: ["bad mount"])
+    monkeypatch.setattr("swarm_cli.project.scaling.ask_cluster", lambda *_: [Finding(REJECTED, "", "bad mount")])
     await cli("stop")
     assert "bad mount" in await cli("start", code=1)
 

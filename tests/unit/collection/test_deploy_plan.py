@@ -174,7 +174,7 @@ def test_a_new_label_is_refused_if_the_agents_would_ignore_it():
     desired = Desired("s", contents={}, **translated(services))
     for level, count in ((3, 1), (4, 0)):
         state = replace(EMPTY, level=level)
-        assert len(check_label_levels(desired, state, planned(services, state))) == count
+        assert len([*check_label_levels(desired, state, planned(services, state))]) == count
 
 
 def test_a_dot_in_the_key_of_a_network_becomes_a_dash():

@@ -81,6 +81,8 @@ HARMLESS = {
     "a further volume": {"/ volumes logs": None, "db volumes": ["data:/data", "logs:/logs"]},
     "a tmpfs": {"web tmpfs": ["/tmp"]},
     "a health check": {"db healthcheck": {"test": "true", "interval": "${INTERVAL:-30s}"}},
+    "a flag from the environment": {"web command": "serve -w ${WORKERS:-4} ${EXTRA:-}"},
+    "blank settings for a proxy": {"web environment HTTP_PROXY": "", "web environment http_proxy": ""},
     "a dependency": {"web depends_on": ["db"]},
     "another restart policy": {"web restart": "unless-stopped"},
     "log rotation": {"web logging": {"driver": "json-file", "options": {"max-size": "10m"}}},

@@ -181,7 +181,7 @@ async def test_a_missing_volume_or_image_is_refused_before_any_change(shop):
     await shop.door.store.update(lambda tx: tx.create(Volume(id="v", name="shop_a")))
     await shop.deploy(1, volumes=["a:/data"])
     shop.write("lost", volumes=["b:/data"])
-    assert re.search(r"/data .*shop_a.* shop_b.*--allow-empty", await shop("deploy", code=1))
+    assert re.search(r"/data .*shop_a.* shop_b.*--allow new-volume:shop_b", await shop("deploy", code=1))
     await shop("deploy --allow-empty")
     await shop.deploy(3, volumes=["b:/data"])
     assert re.search(r"/data .*shop_a.* without .*shop_b", await shop("rollback 1 --dry-run"))

@@ -271,7 +271,7 @@ def test_a_command_stops_before_it_drops_writes_to_content(world):
     assert "/www/cache/a" in next(writes.check_writes(state, plan_restart(state, []))).fact
     world.edit("page", "2")
     assert "`swarm.volumes.merged: /www`" in refusals_of(world.plan())[0]
-    assert "/www/cache/a" in world.plan(drop_writes=True).warnings[-1]
+    assert refusals_of(world.plan(), drop_writes=True) == []
     world.services = labelled(content="/www", scratch="/www/cache")
     assert refusals_of(world.plan()) == []
 

@@ -94,7 +94,7 @@ async def test_a_second_stack_writes_to_a_path_only_on_purpose(shop, document): 
     write(shop.folder, document)
     await shop("deploy")
     refusal = await shop("deploy -p staging", code=1)
-    assert "/srv/pg" in refusal and "shop_db" in refusal and "--take-over" in refusal
+    assert "/srv/pg" in refusal and "shop_db" in refusal and "--allow path:" in refusal
     assert shop.count(Service) == 1
     db = document["services"]["db"]
     await shop("deploy -p staging --take-over")
@@ -124,9 +124,9 @@ async def test_a_stack_takes_over_a_volume_only_after_its_stack_has_left_it(shop
     await shop.door.store.update(lambda tx: tx.create(Volume(id="v", name="pgdata", labels=labels)))
     write(shop.folder, DATABASE)
     await shop("deploy")
-    assert "--take-over" not in await shop("deploy -p store --take-over", code=1)
+    assert "--allow" not in await shop("deploy -p store --take-over", code=1)
     await shop("down")
-    assert "--take-over" in await shop("deploy -p store", code=1)
+    assert "--allow volume:pgdata" in await shop("deploy -p store", code=1)
     await shop("deploy -p store --take-over")
     assert "belongs to" not in await shop("deploy -p store")
     assert "volume pgdata belongs to stack store" in await shop("deploy", code=1)

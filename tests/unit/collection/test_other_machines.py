@@ -239,7 +239,7 @@ async def test_the_stored_variables_are_a_mounted_dot_env(shop, team, web):
     assert "no changes" in await shop("deploy")
     await shop("env set PW=hunter3")
     assert "hunter" not in await shop("deploy") and read_mounted(shop) == {"PW": "hunter3"}
-    assert "/app/.env" in await refuse(shop, "rollback --yes")
+    assert "old-value:PW" in await refuse(shop, "rollback --yes")
 
 
 async def test_the_stored_variables_are_the_dot_env_of_a_small_folder(shop, team):
@@ -292,7 +292,7 @@ async def test_a_rollback_stops_before_it_undoes_a_rotation_or_a_guard(shop, tea
         await shop(f"env set PW=hunter{version}")
         await shop("deploy")
     told = await refuse(shop, "rollback --yes")
-    assert "value of PW, the secret shop_key" in told and "loses the guard" in told
+    assert "--allow old-value:PW --allow old-value:shop_key" in told and "loses the guard" in told
     await shop("rollback --yes --allow-older")
     assert shop.key() == "hunter1"
 

@@ -81,7 +81,7 @@ async def test_another_repository_needs_a_flag_also_after_down(shop, tmp_path, m
         output = await shop(line, 1)
         assert re.search(r"deploy in git\.test/team/a\b.* deploy in git\.test/team/b", output)
     await shop("down -p deploy")
-    assert "--take-over" in await shop("deploy", code=1)
+    assert "--allow project:deploy" in await shop("deploy", code=1)
     await shop("deploy --take-over")
     await shop("deploy")
     monkeypatch.chdir(tmp_path / "a" / "deploy")
@@ -99,7 +99,7 @@ async def test_the_module_refuses_another_repository(upgraded, module, tmp_path)
 
     repository(tmp_path / "a"), repository(tmp_path / "b")
     assert (await deployed("a"))["files"] == ["compose.yaml"]
-    assert "take_over" in (await deployed("b", check=True))["msg"]
+    assert "project:s" in (await deployed("b", check=True))["msg"]
     assert "failed" not in await deployed("b", take_over=True)
     assert "name is empty" in (await module("swarm_stack", name="", state="absent"))["msg"]
 
@@ -111,7 +111,7 @@ async def test_the_module_refuses_another_repository(upgraded, module, tmp_path)
         ("echo x > src/main.py", "../src"),
         ("touch src/new.py", "../src"),
         ("rm src/main.py", "../src"),
-        ("mkdir src/dist; touch src/dist/app.js", "../src/dist"),
+        ("mkdir src/dist; touch src/dist/app.js", None),
         ("touch src/app.env", None),
         ("echo x > conf", "../conf"),
         ("git update-index --skip-worktree conf; git update-index --assume-unchanged src/main.py", None),
@@ -219,7 +219,7 @@ async def test_the_reason_of_git_is_shown_if_it_refuses_a_repository(shop, monke
     monkeypatch.setenv("GIT_CONFIG_GLOBAL", "/dev/null")
     monkeypatch.setenv("GIT_CONFIG_NOSYSTEM", "1")
     refusal = await shop("deploy", code=1)
-    assert "safe.directory" in refusal and "--take-over" not in refusal
+    assert "safe.directory" in refusal and "another name" not in refusal
     assert "safe.directory" in await shop("down", code=1)
     assert "safe.directory" in await shop("deploy -p new")
 
@@ -261,7 +261,7 @@ async def test_a_take_over_that_is_undone_gives_the_stack_back(shop, tmp_path, m
     else:
         await shop("deploy --take-over")
         await shop("rollback --yes")
-    assert "--take-over" in await shop("deploy --dry-run", code=1)
+    assert "--allow project:deploy" in await shop("deploy --dry-run", code=1)
     monkeypatch.chdir(first)
     await shop("deploy")
 

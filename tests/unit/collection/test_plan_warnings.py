@@ -62,7 +62,7 @@ async def test_a_client_that_does_not_ask_for_warnings_gets_only_refusals(upgrad
     _, [refusal] = await upgraded.call("POST", "/swarm-agent/v1/validate", body)
     _, [same, warning] = await upgraded.call("POST", "/swarm-agent/v1/validate?warnings=1", body)
     _, created = await upgraded.call("POST", "/services/create", spec)
-    assert refusal == same and refusal.keys() == {"Change", "Part", "Message"}
+    assert refusal == same and refusal.keys() == {"Change", "Part", "Message", "Kind"}
     assert (warning["Change"], warning["Warning"], [warning["Message"]]) == (0, True, created["Warnings"])
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from swarm_client.deploy.rollback import plan_rollback
 from swarm_client.deploy.state import State
+from swarm_client.deploy.traffic.public_ports import check_reopened_databases
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]
@@ -95,4 +96,4 @@ def test_a_rollback_says_what_it_opens_again():
 
     plan = plan_rollback(State("shop", all_services=[service()]), {"shop_db": service(6379)})
     assert "Becomes public: port 6379/tcp of db, on every host." in plan.notes
-    assert any("Redis" in text for text in plan.warnings)
+    assert ["Redis" in it.fact for it in check_reopened_databases(plan)] == [True]

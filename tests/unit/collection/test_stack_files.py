@@ -78,7 +78,7 @@ async def test_a_removal_stops_at_what_a_task_has_written(stack, module, upgrade
     await upgraded.store.update(lambda tx: tx.update(replace(tx.all(Task)[0], node_id="gone")))
     for check in (True, False):
         told = await module("swarm_stack", name="shop", state="absent", wait=False, check=check)
-        assert "/site/upload.png" in told["msg"] and "drop_writes" in told["msg"] and service(upgraded)
+        assert "/site/upload.png" in told["msg"] and "writes:web" in told["msg"] and service(upgraded)
     told = await module("swarm_stack", name="shop", state="absent", wait=False, drop_writes=True)
     assert "/site/upload.png" in str(told["warnings"]) and not service(upgraded)
 

@@ -154,11 +154,11 @@ async def test_the_plan_names_a_variable_whose_default_replaces_the_deployed_val
     write(shop, {"configs": {"settings": {"content": "password = ${PW:-x}\n"}}}, web=keys)
     (shop.folder / "app.env").write_text("URL=redis://:${PW:-x}@cache")
     (shop.folder / ".env").write_text("PW=hunter")
-    assert "its default" not in await shop("deploy")
+    assert "empty:PW" not in await shop("deploy --allow-empty")
     (shop.folder / ".env").unlink()
-    [warning] = [line for line in (await shop("deploy --allow-empty")).splitlines() if "its default" in line]
+    [warning] = [line for line in (await shop("deploy --allow-empty")).splitlines() if "allowed empty:" in line]
     assert "PW" in warning and "hunter" not in warning
-    assert "its default" not in await shop("deploy")
+    assert "empty:PW" not in await shop("deploy --allow-empty")
 
 
 async def test_a_default_that_stays_or_is_new_gets_no_warning(shop):
@@ -168,7 +168,7 @@ async def test_a_default_that_stays_or_is_new_gets_no_warning(shop):
         keys = {"DEBUG": debug, "CACHE": "${CACHE:-true}", f"NEW{version}": "${N:-1}", "OLD": "${OLD:-fallback}"}
         write(shop, web={"environment": keys, "command": f"serve ${{N:-1}} --version {version}"})
         (shop.folder / ".env").write_text(stored)
-        warned.append(re.findall(r"(\w+) is empty or not set", await shop("deploy --allow-empty")))
+        warned.append(re.findall(r"allowed empty:(\w+)", await shop("deploy --allow-empty")))
     assert warned == [[], ["OLD"]]
     assert env(shop) == {"DEBUG": "true", "CACHE": "true", "NEW2": "1", "OLD": "fallback"}
 
@@ -176,7 +176,7 @@ async def test_a_default_that_stays_or_is_new_gets_no_warning(shop):
 async def test_many_defaults_do_not_hide_an_empty_variable(shop):
     write(shop, web={"command": "serve " + "--flag ${N:-1} " * 30 + "--password=${PW}"})
     await shop("deploy --env-file " + pipe("PW=hunter"))
-    assert "PW is empty or not set, but" in await shop("deploy", code=1)
+    assert "--allow empty:PW" in await shop("deploy", code=1)
 
 
 @pytest.mark.parametrize("before", ["ps", "down"])
@@ -186,7 +186,7 @@ async def test_an_empty_or_missing_variable_does_not_empty_a_secret(shop, before
     await shop(before)
     assert "KEY is not set" in await shop("deploy", code=1)
     for text in ("KEY=", "KEY=' '", "KEY=${UNSET}"):
-        assert re.search(r"secrets\.key: .*--allow-empty", await shop("deploy --env-file " + pipe(text), code=1))
+        assert re.search(r"secrets\.key: .*--allow empty:KEY", await shop("deploy --env-file " + pipe(text), code=1))
     await shop("deploy --allow-empty --env-file " + pipe("KEY="))
     assert "no changes" in await shop("deploy --env-file " + pipe("KEY="))
 
@@ -216,7 +216,7 @@ async def test_one_stored_variable_does_not_pass_for_a_whole_missing_file(shop, 
     assert re.search(r"never .*imported.* AUTH, KEY", await shop("deploy", code=1))
     await shop("env import --for .env " + pipe("KEY=hunter"))
     refusal = await shop("deploy", code=1)
-    assert "loses AUTH," in refusal and "not store" in refusal
+    assert "would lose AUTH." in refusal and "swarm env import .env" in refusal
     await shop("deploy --allow-empty")
     assert "warning" not in await shop("deploy")
 
@@ -402,4 +402,4 @@ async def test_a_variable_is_not_blamed_for_the_change_of_its_neighbour(shop):
     for values, blamed in (("", []), ("WAIT=25", []), ("", ["WAIT"]), ("CODE=3", []), ("", ["CODE"])):
         (shop.folder / ".env").write_text(values)
         told = await shop("deploy --allow-empty")
-        assert re.findall(r"(\w+) is empty or not set, so its default", told) == blamed, values
+        assert re.findall(r"allowed empty:(\w+)", told) == blamed, values

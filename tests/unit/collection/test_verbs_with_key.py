@@ -191,7 +191,7 @@ async def test_a_blank_variable_does_not_empty_a_config_with_a_contested_name(sh
     (ci.folder / ".env").write_text("TOKEN=abc")
     await ci("deploy")
     (ci.folder / ".env").write_text("TOKEN=")
-    assert "config shop._ini_v1" in await ci("deploy", code=1)
+    assert "--allow empty:TOKEN" in await ci("deploy", code=1)
 
 
 async def test_down_leaves_what_another_stack_uses_and_says_so(shop, ci):  # noqa: F811

@@ -113,7 +113,9 @@ def _has_agreed(origin: Json, entry: Json) -> bool:
 
 
 def _has_deployed_last(origin: Json, entry: Json) -> bool:
-    return bool((entry.get("Inputs") or {}).get("Checkouts", [])[-1:] == origin["Inputs"]["Checkouts"])
+    if not entry.get("Inputs"):  # an older release has recorded only USER@MACHINE
+        return bool(entry["User"] == origin["User"])
+    return bool(entry["Inputs"]["Checkouts"][-1:] == origin["Inputs"]["Checkouts"])
 
 
 def _describe_entry(entry: Json) -> str:

@@ -185,11 +185,12 @@ fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SEC
 
 ##@ Generated files and packages
 
-reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, labels, compose keys and supported versions
+reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, findings, labels, compose keys and supported versions
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
 	$(BIN)/python docs/variables.py
 	$(BIN)/python docs/limits.py
+	$(BIN)/python docs/findings.py
 	$(BIN)/python docs/labels.py
 	$(BIN)/python docs/compose_keys.py
 	$(BIN)/python docs/commands.py

@@ -100,6 +100,7 @@ nav:
           - reference/limits.md
       - Applications:
           - reference/deploy.md
+          - reference/findings.md
           - reference/answer-checks.md
           - reference/deploy-data.md
           - reference/daily-work.md

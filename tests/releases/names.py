@@ -172,7 +172,13 @@ def stored_fields(tree: Path) -> Iterator[str]:
         yield from run_in(tree, HERE / "stored_fields.py")
 
 
-READERS = (variables, playbooks, plugins, commands, labels, settings, targets, routes, metrics, stored_fields)
+def findings(tree: Path) -> Iterator[str]:
+    """The kinds that users name in --allow, and read in results."""
+    for path in files(tree, "collections/swarm/cluster/plugins/module_utils/**/*.py"):
+        yield from (f"finding {name}" for name in re.findall(r' = Kind\(\s*"([\w-]+)",\s*Severity', path.read_text()))
+
+
+READERS = (variables, playbooks, plugins, commands, labels, settings, targets, routes, metrics, stored_fields, findings)
 
 
 def names_of(tree: Path) -> list[str]:

@@ -174,7 +174,7 @@ def _host_volumes(scope: Scope, host: HostVolumes) -> HostVolumes:
         return [it for it in entries if scope.may_use_volume(it.name)]
 
     report = host.report
-    found = [replace(it, containers=[]) for it in usable(report.volumes)]
+    found = [replace(it, containers=[], writers=[]) for it in usable(report.volumes)]
     return replace(host, report=VolumeReport(found, usable(report.set_aside), usable(report.moves), report.surveyed))
 
 

@@ -13,13 +13,14 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.deploy.changes import NO_IMAGE, Plan
 from swarm_client.deploy.checking import ask_cluster, find_contested_names
-from swarm_client.deploy.checks import comebacks, databases
+from swarm_client.deploy.checks import comebacks, databases, hosts_in_use
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import folder_reading, merges, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.image.images import is_available
 from swarm_client.deploy.image.spares import await_spares
+from swarm_client.deploy.reading import add_survey
 from swarm_client.deploy.rollback import choose_deployment, plan_rollback
 from swarm_client.deploy.rollout.fetching import pull_to_manager
 from swarm_client.deploy.run import await_urls
@@ -95,6 +96,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
     output.diff(format_plan(plan))
     plan.findings += new_volumes.check_new_volumes(changing.state, plan, prefix_service)
+    plan.findings += hosts_in_use.check_hosts(add_survey(stack.client, state, plan), plan)
     if not plan.errors:
         plan.findings += ask_cluster(stack.client, plan, prefix_service)
     if not plan.errors:

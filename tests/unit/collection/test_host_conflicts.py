@@ -3,6 +3,7 @@
 import os
 import socket
 from dataclasses import replace
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -17,7 +18,9 @@ from swarm_client.deploy.checks.hosts_in_use import check_hosts
 from swarm_client.deploy.state import State
 from swarm_client.resources.stack import NAMESPACE
 from swarm_client.resources.survey import Container, HostSurvey, Listener, Mount, Network, Port
+from swarm_client.rules.findings import Finding, Severity
 
+MOVE = SimpleNamespace(name="move", severity=Severity.CONSENT)
 HOST = HostSurvey("n1", "host1")
 NODE = {"ID": "n1", "Description": {"Hostname": "host1"}, "Spec": {}}
 WRITER = Container(name="old", state="running", has_run=True, mounts=(Mount("volume", "data1", is_writable=True),))
@@ -39,7 +42,8 @@ def check(host, spec=None, present=None, moves=False):
     state = State("shop", manager="n1", nodes=[NODE], all_services=services, survey=(host,))
     change = DeclareService("db", "shop_db", spec or make_spec(), None, {}, {})
     plan = Plan([CreateNetwork("shop_default", {}, {}, "compose.yaml:1"), change])
-    return [f"{it.severity.value} {it.words}" for it in check_hosts(state, plan, moves)]
+    plan.findings += [Finding(MOVE, "shop", "")] if moves else []
+    return [f"{it.severity.value} {it.words}" for it in check_hosts(state, plan)]
 
 
 @pytest.mark.parametrize(

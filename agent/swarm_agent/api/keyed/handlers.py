@@ -19,7 +19,7 @@ from swarm_agent.model.objects import Network, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.stack.access import AccessKey
 
-from . import backups, images, tasks, volumes
+from . import backups, images, surveys, tasks, volumes
 from .context import KeyedContext, KeyedHandler
 
 
@@ -86,6 +86,7 @@ HANDLERS: dict[Call, KeyedHandler] = {
     ("GET", f"{_NODE}/folders/{{id}}"): volumes.inspect_folder,
     ("POST", f"{_NODE}/folders/{{id}}"): volumes.preview_folder,
     ("GET", "/swarm-agent/v1/volume-hosts/{id}"): volumes.hosts,
+    ("GET", "/swarm-agent/v1/surveys/{id}"): surveys.show_conflicts,
     **backups.HANDLERS,
     **images.HANDLERS,
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
@@ -73,7 +74,13 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         built=dict(built.found),
         history=history.read_history(access.client, desired.name, state.level if manager else 0),
     )
-    state = replace(state, survey=_survey_hosts(access, desired, state))
+    with ThreadPoolExecutor(1) as pool:  # both wait for the hosts
+        survey = pool.submit(_survey_hosts, access, desired, state)
+        state = _add_images_and_data(access, services, desired, state, options)
+        return replace(state, survey=survey.result())
+
+
+def _add_images_and_data(access: Access, services: Services, desired: Desired, state: State, options: Options) -> State:
     state = _add_builder(access, desired, state, options)
     if not all(map(state.find_service, desired.services)):
         state = add_departed_services(access, state)
@@ -113,7 +120,8 @@ def add_survey(client: Client, state: State, plan: Plan) -> State:
     specs = [change.spec for change in plan.services.values()]
     ports = {f"{it.number}/{it.protocol}" for it in list_publications(specs)}
     missing = {change.name for change in plan.changes if isinstance(change, CreateNetwork)}
-    return replace(state, survey=survey_hosts(client, state.stack, list_written_volumes(specs), ports, missing))
+    survey = survey_hosts(client, state.stack, list_written_volumes(specs), ports, missing)
+    return replace(state, survey=survey, nodes=client.get("/nodes"), manager=read(client.get("/info"), "Swarm.NodeID"))
 
 
 def _list_build_folders(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:

@@ -15,7 +15,7 @@ from ..rules.findings import Consent, Finding, Severity, describe_refusal
 from ..rules.grants import ACCESS
 from .changes import NO_IMAGE, Plan
 from .checking import advise_one_grant, ask_cluster, find_hidden_externals
-from .checks import ancestry, databases, emptied, former_name, machine, neighbours, ownership, variables
+from .checks import ancestry, databases, emptied, former_name, hosts_in_use, machine, neighbours, ownership, variables
 from .data import new_volumes
 from .data.outer_folders import review_outer_folders
 from .desired import Desired, Options
@@ -77,6 +77,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from neighbours.check_neighbours(desired, state, plan)
     if (unseen := list(neighbours.find_unchecked_paths(desired, state, plan))) and _uses_key(review):
         yield from unseen
+    yield from hosts_in_use.check_hosts(state, plan)
     yield from selection.check_selection(desired, state, plan)
     yield from former_name.check_former_name(desired, state, plan)
     yield from find_failed_pulls(review.services, desired, state, options)

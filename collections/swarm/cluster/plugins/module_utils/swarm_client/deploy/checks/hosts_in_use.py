@@ -81,8 +81,9 @@ def list_written_volumes(specs: Iterable[Json]) -> set[str]:
     return names - {""}
 
 
-def check_hosts(state: State, plan: Plan, moves_project: bool = False) -> Iterator[Finding]:
-    """Yield the conflicts. With `moves_project`, the Compose project of the stack's name will make way."""
+def check_hosts(state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield the conflicts. If the plan moves the Compose project of the stack's name, that project will make way."""
+    moves_project = any(it.kind.name == "move" and it.severity is not Severity.WARNING for it in plan.findings)
     planned = [change.spec for change in plan.services.values()]
     present = [service["Spec"] for service in state.services.values()]
     published = list_publications(present)

@@ -11,6 +11,7 @@ from ...resources.patch import labels_of, read
 from ...resources.stack import KINDS, NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import INVALID, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from ..checks.hosts_in_use import describe_local_network
 from ..data.project_folders import is_data
 from ..desired import Desired, Options
 from ..state import State, list_mounts
@@ -55,7 +56,9 @@ def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
     for place, kind, name in find_missing_externals(desired, state):
         tool = "swarm" if kind == "secret" else "swarm docker"
         command = f"{tool} {kind} create " + (f"-d overlay {name}" if kind == "network" else f"{name} FILE")
-        plan.findings.append(Finding(EXTERNAL, f"{kind}={name}", f"{place}: {kind} {name} {_MISSING} `{command}`."))
+        local = describe_local_network(state, name) if kind == "network" else ""
+        text = local or f"{kind} {name} {_MISSING} `{command}`."
+        plan.findings.append(Finding(EXTERNAL, f"{kind}={name}", f"{place}: {text}"))
     managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
     for short, step in () if desired.stack_file else desired.steps.items():  # Docker creates a missing volume
         for name in sorted(state.volume_hosts.keys() & set(step["external"]) - managed):

@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 
-from tests.docs_commands import commands
 from tests.support import deploying, programs, stand_ins
 from tests.support.labkit import ROOT
+from tests.support.reader import sections
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -155,11 +155,11 @@ def test_shop(pair, lab, tmp_path):
     look = "stat -c '%u %a' /data /data/a; cat /data/a /uploads/b"
     fill = "echo row > /data/a; echo photo > /uploads/b; chown -R 70 /data; chmod 700 /data"
     before = pair.compose("exec", "-T", "app", "sh", "-ec", f"{fill}; {look}")
-    plan, listing, *moving = (one.text for one in commands() if str(one.page).endswith("from-compose.md"))
+    listing, *moving = (it.command for it in sections(ROOT / "docs/how-to/from-compose.md")["Move to other servers"])
     mounts = pair.manager.exec(listing.replace("$(docker compose ps -aq)", pair.compose("ps", "-aq"))).lines
     folders = dict(line.split()[1:] for line in mounts)
     pair.compose("stop", "--timeout=0")
-    script = "\n".join([plan, *moving]).replace("@old", f"@{pair.manager.address}")
+    script = "\n".join(moving).replace("@old", f"@{pair.manager.address}")
     script = script.replace("/var/lib/docker/volumes/shop_data/_data", folders["/data"])
     user = deploying.RemoteProject(pair.manager, pair.folder, deploying.laptop(lab, tmp_path, pair.manager))
     user.type(script.replace("/srv/shop/uploads", folders["/uploads"]))

@@ -25,7 +25,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE, EN
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
 from ansible_collections.swarm.lab.plugins.module_utils.stores import STORES
 
-from tests.support import registry, s3, stand_ins, tiny
+from tests.support import registry, s3, stand_ins, tiny, used_host
 
 
 def main(root: Path, argv: Sequence[str]) -> int:
@@ -186,6 +186,15 @@ def example_images(home: Home, _: argparse.Namespace) -> None:
     print(f"host1: {', '.join(stand_ins.load(home, 'host1')) or 'all images are already loaded'}")
 
 
+def used(home: Home, arguments: argparse.Namespace) -> None:
+    """Run a Compose project on a host, and write the copy that its owner would deploy from."""
+    known = home.load().hosts
+    _check(arguments.host, known)
+    used_host.start_shop(home, arguments.host)
+    print(f"Compose runs {used_host.FOLDER} on {arguments.host}: http://{known[arguments.host]}")
+    print(f"The project without its data: {used_host.write_project(home.directory / 'shop')}")
+
+
 def shell_settings(home: Home, _: argparse.Namespace) -> None:
     """Print shell commands that point docker, swarm, swarmctl and Ansible at the first host's cluster, over ssh."""
     known = home.load().hosts
@@ -317,6 +326,7 @@ def _parser() -> argparse.ArgumentParser:
     sub.add_argument("host", nargs="*", help="hosts to load (default: all)")
     sub.add_argument("--only", action="append", metavar="IMAGE", help=f"one of {', '.join(tiny.RECIPES)}; repeatable")
     add("example-images", example_images, "load stand-ins for the base images of examples/ on host1")
+    add("used", used, "run a Compose project with a database, uploads and a proxy on a host").add_argument("host")
     add("env", shell_settings, 'print shell settings for the cluster; use them with eval "$(tests/lab/lab env)"')
     sub = add("archives", archives, "print the paths of tiny images as archives for `docker load`")
     sub.add_argument("--base", required=True, metavar="TAG", help="lab host image to build them from")

@@ -13,7 +13,6 @@ import asyncio
 import contextlib
 import os
 import stat
-import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 from urllib.parse import unquote_to_bytes
@@ -23,7 +22,6 @@ from swarm_agent.model.errors import BadRequest, NotFound, Unavailable
 from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.system.engine import EngineError
-from swarm_agent.volumes import programs
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.volumes.originals import open_original
@@ -71,7 +69,7 @@ async def return_files(context: LocalContext) -> Response:
             raise NotFound(f"this host has no plain volume {context.term}")
         added, changed = await asyncio.to_thread(compare_trees, original, Path(volume.mountpoint), project_files)
         if added and not changed:
-            await _add_files(added, Path(volume.mountpoint), original)
+            await archives.add_entries(map(unquote_to_bytes, added), Path(volume.mountpoint), original)
     return json_response({"Added": len(added), "Changed": len(changed)})
 
 
@@ -97,12 +95,3 @@ def _make_fingerprint(status: os.stat_result) -> tuple[int, ...] | None:
     if kind == stat.S_IFSOCK:
         return None
     return (kind,) if kind == stat.S_IFDIR else (kind, status.st_size, status.st_mtime_ns)
-
-
-async def _add_files(paths: list[str], source: Path, target: Path) -> None:
-    options = ("--archive", "--numeric-ids", "--sparse", "--ignore-existing", "--from0", "--files-from=-")
-    with tempfile.TemporaryFile() as names:
-        names.write(b"".join(b"/" + unquote_to_bytes(path) + b"\0" for path in paths))  # "#" would begin a comment
-        names.seek(0)
-        await programs.succeed("rsync", *options, f"{source}/", f"{target}/", stdin=names)
-    await programs.sync_disk(target)

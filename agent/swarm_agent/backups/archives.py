@@ -10,7 +10,8 @@ import asyncio
 import contextlib
 import os
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+import tempfile
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from pathlib import Path
 
 from swarm_agent.model.backup.reads import PlacedFiles
@@ -93,12 +94,12 @@ def _owner(folder: Path) -> int:
     return folder.stat().st_uid if folder.is_dir() else 0
 
 
-async def _extract(pieces: AsyncIterator[bytes], target: Path) -> None:
+async def _extract(pieces: AsyncIterator[bytes], target: Path, *options: str) -> None:
     # A folder that the archive only implies gets its mode from the umask.
     command = ("-c", 'umask 022; exec tar "$@"', "tar", "--extract", "--ignore-zeros", "--warning=none", *_EXACT)
     tail, loop = b"", asyncio.get_running_loop()
     with _pipe() as (ours, theirs):
-        async with programs.started("sh", *command, "--directory", target, stdin=theirs) as running:
+        async with programs.started("sh", *command, *options, "--directory", target, stdin=theirs) as running:
             theirs.close()
             with contextlib.suppress(ConnectionError):  # tar or the client has given up
                 last = b""
@@ -140,9 +141,9 @@ async def pack(
     yield held
 
 
-async def pack_entry(folder: Path, entry: str, name: str) -> AsyncGenerator[bytes, None]:
+async def pack_entry(folder: Path, entry: str, name: str, *options: str) -> AsyncGenerator[bytes, None]:
     """Yield an archive of one entry of a folder. `name` is the volume's. Raises ClusterError, OSError."""
-    command = ("--create", "--sparse", *_EXACT, "--no-unquote", "--directory", folder, entry)
+    command = ("--create", "--sparse", *_EXACT, "--no-unquote", *options, "--directory", str(folder), entry)
     with _pipe() as (ours, theirs):
         async with programs.started("tar", *command, stdout=theirs) as running:
             theirs.close()
@@ -151,3 +152,14 @@ async def pack_entry(folder: Path, entry: str, name: str) -> AsyncGenerator[byte
             outcome = await asyncio.shield(running)
     if outcome.status:
         raise BackupError(f"cannot pack volume {name}: {to_one_line(outcome.errors, 400)}")
+
+
+async def add_entries(paths: Iterable[bytes], source: Path, target: Path) -> None:
+    """Copy exactly these entries of a volume's folder into another, and replace none. Raises ClusterError, OSError."""
+    with tempfile.NamedTemporaryFile() as names:
+        names.writelines(b"./" + path + b"\0" for path in paths)
+        names.flush()
+        packed = pack_entry(source, f"--files-from={names.name}", source.parent.name, "--no-recursion", "--null")
+        async with contextlib.aclosing(packed) as pieces:
+            await _extract(pieces, target, "--skip-old-files")
+    await programs.sync_disk(target)

@@ -21,11 +21,9 @@ from swarm_agent.model.volume.volume_api import Unpacked, VolumeInfo
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volumes import VolumeState
 from swarm_cli.verbs import Commands, add_verb
-from swarm_client.api import polling
 from swarm_client.api.answers import Json
 from swarm_client.api.client import PIECE, Client, join_path
 from swarm_client.api.errors import ClientError, NoAnswer
-from swarm_client.api.polling import poll
 from swarm_client.resources import backup_lists, volume_changes
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.resources.volumes import PATH, make_volume_path
@@ -134,7 +132,12 @@ def import_(
     except ClientError as error:
         raise ClientError(f"{error.cause}; volume {name} was not changed", remedy=error.remedy) from None
     unpacked = msgspec.convert(answer, Unpacked)
-    done = volume_changes.await_arrival(client, _adopt(client, volume, host["ID"], unpacked.copy))
+    try:
+        adopted = volume_changes.adopt_copy(client, name, host["ID"], unpacked.copy, volume.generation)
+    except ClientError as error:
+        later = f"swarm volume adopt {name} {host['ID']} --copy {unpacked.copy} --force"
+        raise ClientError(f"{error.text}. The files are on the host; to use them, run: {later}") from None
+    done = volume_changes.await_arrival(client, adopted)
     console.print(f"{name} on {done.hostname} holds {format_size(unpacked.size)}, which belong to user {unpacked.uid}")
     if unpacked.former_uid not in (0, unpacked.uid) and not owner:
         console.print(f"Warning: the former data belonged to user {unpacked.former_uid}. See --owner.")
@@ -201,21 +204,6 @@ def _intent(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], host:
     if meant := [it.name for it in volumes if it.name[len(_stack_of(it.name)) + 1 :] == name]:
         return f"Volume {name} is NEW, on {host}, and no service uses it. Did you mean {' or '.join(meant)}?"
     return f"Volume {name} is new, on {host}. Services that mount exactly this name will find these files."
-
-
-def _adopt(client: Client, volume: VolumeInfo, node_id: str, copy: str) -> volume_changes.Volume:
-    """The leader knows the copy after the host's next report."""
-    for _waited in poll(polling.PATIENCE):
-        try:
-            return volume_changes.adopt_volume(
-                client, volume.name, node_id, copy=copy, force=True, generation=volume.generation
-            )
-        except ClientError as error:
-            refusal = error
-            if error.status != 404:
-                break
-    later = f"swarm volume adopt {volume.name} {node_id} --copy {copy} --force"
-    raise ClientError(f"{refusal.text}. The files are on the host; to use them, run: {later}")
 
 
 def _download(client: Client, name: str, **query: str) -> Iterator[bytes]:

@@ -18,7 +18,7 @@ from swarm_client.deploy.deployed import plan_down
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.operations.maintenance import read_maintenance
 from swarm_client.project.plan_text import format_plan
-from swarm_client.resources import history, logs
+from swarm_client.resources import history, logs, survey
 from swarm_client.resources.repositories import limit_origin
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.rules.grants import LOST_GRANT
@@ -96,5 +96,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         ask_on_terminal("No rollback can undo this. Continue?", options.yes)
     with changing.recorded("removed", **limit_origin({}, only)) if leaving else contextlib.nullcontext():
         changing.apply(plan)
+    if not only and (leaving or not state.services):  # afterwards, `docker compose down -v` cannot delete the volumes
+        survey.await_release(stack.client, stack.name, options.timeout)
     if options.forget and state.level >= history.LEVEL:
         history.delete_history(stack.client, stack.name)

@@ -35,7 +35,8 @@ from .desired import LOCAL, Desired, Options
 from .image.build_limit import limit_builder
 from .image.images import Builder, BuiltImages, collect_image_ids
 from .image.spares import await_spares
-from .plan.planning import make_plan
+from .moving.move import Move
+from .moving.planning import plan_with_move
 from .progress import FAILED, READY, UP, Status
 from .reading import read_state
 from .reviewing import Review, check_plan
@@ -99,6 +100,7 @@ class Deployment:
         self._images = BuiltImages(client, desired, options)
         self._takeover = Takeover(client, self._images)
         self._has_pulled = False  # the plan has not read those images
+        self._move: Move | None = None  # that of the last plan
 
     def preview(self) -> Plan:
         """Return the checked plan. It changes nothing and takes no lock."""
@@ -130,10 +132,11 @@ class Deployment:
                 if self._desired.stack_file:
                     self._submit_changes(plan, lock)
                     return
-                rollout = self._prepare_rollout(state, plan, lock, recorder, frontend)
-                self._run_rollout(rollout, state, frontend, tell)
-                lock.confirm()
-                late_error = self._confirm_deployment(state, plan, rollout, frontend, tell)
+                with self._replace_compose(state, plan, lock, tell) as (state, plan):
+                    rollout = self._prepare_rollout(state, plan, lock, recorder, frontend)
+                    self._run_rollout(rollout, state, frontend, tell)
+                    lock.confirm()
+                    late_error = self._confirm_deployment(state, plan, rollout, frontend, tell)
                 self.outcome.addresses = rollout.addresses
             if late_error:
                 raise late_error
@@ -168,6 +171,18 @@ class Deployment:
             return new_state, new_plan
 
         return self._takeover.repeat_step(build_images, plan_again)
+
+    @contextlib.contextmanager
+    def _replace_compose(self, state: State, plan: Plan, lock: Lock, tell: Tell) -> Iterator[tuple[State, Plan]]:
+        """Yield the plan to roll out. In the move of a Compose project, that is a new one, for the filled volumes."""
+        if self._move is None:
+            yield state, plan
+            return
+        with self._move.replace_containers(state, plan, lock, tell, self.outcome.warnings):
+            state, plan = self._make_checked_plan()
+            if self._move is None or not self._move.record.is_copied:
+                raise ClientError("another program has started the Compose project during the move")
+            yield state, plan
 
     def _find_builder(self, frontend: Frontend) -> Builder:
         """Return the frontend's builder, within the limit of the host that builds now."""
@@ -263,10 +278,11 @@ class Deployment:
 
     def _make_checked_plan(self) -> tuple[State, Plan]:
         state = read_state(self._access, self._services, self._images, self._desired, self._options)
-        plan = self.outcome.plan = make_plan(self._desired, state, self._options)
+        state, plan, self._move = plan_with_move(self._client, self._desired, state, self._options)
         if self._options.uses_key and (contested := find_contested_names(self._client, state.stack, plan)):
             state = replace(state, contested_names=contested)
-            plan = self.outcome.plan = make_plan(self._desired, state, self._options)
+            state, plan, self._move = plan_with_move(self._client, self._desired, state, self._options)
+        self.outcome.plan = plan
         review = Review(self._client, self._services, self._desired, state, self._options, plan)
         check_plan(review, self._consent, self.outcome.warnings)
         self.outcome.allowed += [it for it in plan.findings if it.is_allowed]

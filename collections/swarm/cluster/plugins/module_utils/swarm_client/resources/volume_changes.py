@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
+from ..api.polling import FOREVER, PATIENCE, Tell, ignore, poll, read_patiently
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age
 from . import volumes
@@ -76,6 +76,18 @@ def adopt_volume(
     return parse_answer(
         Volume, client.post(make_volume_path(name, "adopt"), {"Node": node, "Copy": copy, "Empty": empty, **consent})
     )
+
+
+def adopt_copy(client: Client, name: str, node: str, copy: str, generation: int | None = None) -> Volume:
+    """Adopt a node's new copy, or with "" its engine's volume. The leader knows it after the node's next report."""
+    for _waited in poll(PATIENCE):
+        try:
+            return adopt_volume(client, name, node, copy=copy, force=True, generation=generation)
+        except ClientError as error:
+            if error.status != 404:
+                raise
+            refusal = error
+    raise refusal
 
 
 def start_move(client: Client, name: str, node: str) -> Volume:

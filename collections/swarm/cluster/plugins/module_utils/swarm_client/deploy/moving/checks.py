@@ -1,0 +1,197 @@
+"""Compares a Compose project with the stack that would replace it. No I/O, and no finding quotes a variable's value."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ...api.answers import Json
+from ...resources.patch import read
+from ...resources.survey import HostSurvey
+from ...rules.findings import Finding, Kind, Severity
+from ...rules.words import join_names
+from ..changes import CreateNetwork, Plan
+from ..data.storage import read_fixed_host
+from ..desired import BRACES, Desired, Options
+from ..state import State, list_mounts
+from .mounts import DataPlan, is_inside, list_sent_files
+from .project import PROJECT, Container, Files, Project
+from .record import Record
+
+MOVE = Kind(
+    "move", Severity.CONSENT, "the project", "A host has a Compose project of this name. The stack replaces it."
+)
+VARIABLE = Kind(
+    "move-variable", Severity.CONSENT, "`SERVICE.NAME`", "A variable differs from that of the Compose container."
+)
+FILE = Kind(
+    "move-file", Severity.CONSENT, "`SERVICE:PATH`", "A secret, a file or a read-only folder differs from the server's."
+)
+IMAGE = Kind("move-image", Severity.CONSENT, "the service", "The Compose container runs another version of the image.")
+LEFT = Kind("move-without", Severity.CONSENT, "`SERVICE:PATH`", "The data of a Compose container's mount stays behind.")
+REPLACE = Kind("move-over", Severity.CONSENT, "the volume", "The Compose project's data replaces that of a volume.")
+NEIGHBOUR = Kind(
+    "move-neighbour",
+    Severity.CONSENT,
+    "the other project or container",
+    "It shares a network or a folder with the Compose project, but will not share it with the stack.",
+)
+_MANUAL = "See docs/how-to/from-compose.md."
+
+
+def refuse_move(project: str, fact: str, remedy: str) -> Finding:
+    """Return a finding that no consent can waive."""
+    return Finding(MOVE, project, fact, remedy, Severity.ERROR)
+
+
+def find_obstacle(desired: Desired, options: Options, hosts: list[HostSurvey]) -> Finding | None:
+    """Return why this deployment cannot move the project that these hosts have."""
+    fact = f"Compose has a project {desired.name} on {', '.join(it.hostname for it in hosts)}"
+    if options.uses_key:
+        remedy = "An access key cannot move it; an administrator must make the first deployment."
+    elif len(hosts) > 1:
+        remedy = "Only one can move. Run `docker compose down` on the hosts whose data you do not need."
+    elif desired.named:
+        remedy = "It can only move as a whole, so name no services."
+    elif not options.wait:
+        remedy = "A move must see the stack start, so let the deployment wait."
+    else:
+        return None
+    return refuse_move(desired.name, fact, remedy)
+
+
+def warn_of_namesakes(name: str, hosts: list[HostSurvey]) -> Iterator[Finding]:
+    """Warn of a Compose project that stays beside the stack, because the stack exists or comes from a stack file."""
+    for host in hosts:
+        if active := [it.name for it in host.containers if it.project == name and (it.runs or it.starts_at_boot)]:
+            fact = f"Compose also has a project {name} on {host.hostname}: {', '.join(active)}"
+            yield Finding(MOVE, name, fact, "This deployment does not move it.").to_warning()
+
+
+def _list_new_networks(plan: Plan) -> set[str]:
+    return {it.name for it in plan.changes if isinstance(it, CreateNetwork)}
+
+
+def describe_move(project: Project, plan: Plan) -> Finding:
+    """Return the finding that the user's consent to the move covers."""
+    names = [it.name + ("" if it.service in plan.needs else " (not in the stack)") for it in project.containers]
+    mounts = [f"{one.service}:{it['Destination']}" for one in project.containers for it in one.mounts if it["RW"]]
+    fact = f"Compose has the project {project.name} on {project.hostname}: {', '.join(names) or 'no containers'}"
+    data = f", with data in {', '.join(dict.fromkeys(mounts))}" if mounts else ""
+    effect = (
+        "A move stops these containers, and starts the stack with the data of their mounts. It then removes them, "
+        "with their logs and all files outside of their mounts."
+    )
+    return Finding(MOVE, project.name, fact + data, effect)
+
+
+def describe_data(data: DataPlan) -> list[str]:
+    """Return a sentence for each source that comes along."""
+    kept = [f"The stack uses {source} in place." for source in sorted(data.in_place)]
+    return [*kept, *(f"Volume {volume} gets a copy of {source}." for volume, source in data.copies.items())]
+
+
+def check_move(
+    desired: Desired, state: State, plan: Plan, project: Project, data: DataPlan, record: Record
+) -> Iterator[Finding]:
+    """Yield the move itself, and each way in which the stack would differ from the containers."""
+    yield describe_move(project, plan)
+    files = list_sent_files(desired)
+    for container in (it for it in project.containers if it.service in plan.services):
+        yield from _compare_variables(container, plan.services[container.service].spec)
+        yield from _compare_files(container, files[container.service])
+        yield from _compare_image(container, desired, state, project)
+    for left in data.left:
+        fact = f"the data of {left.service} in {left.target} stays behind in {left.source}, because {left.reason}"
+        yield Finding(LEFT, f"{left.service}:{left.target}", fact, "To bring it along, mount a named volume there.")
+    yield from _check_volumes(state, project, data, record)
+    yield from _check_placement(plan, project, data)
+    yield from _check_neighbours(plan, project, data)
+
+
+def _parse_variables(entries: list[str] | None) -> dict[str, str]:
+    return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or () if "=" in entry)
+
+
+def _compare_variables(container: Container, spec: Json) -> Iterator[Finding]:
+    old = _parse_variables(container.inspected["Config"]["Env"])
+    inherited = _parse_variables(read(container.image, "Config.Env"))
+    new = {name: value for name, value in inherited.items() if name in old}
+    new |= _parse_variables(read(spec, "TaskTemplate.ContainerSpec.Env"))
+    for name in sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
+        change = "lose" if name not in new else "get the new" if name not in old else "get another value for the"
+        fact = f"service {container.service} would {change} variable {name}"
+        remedy = "Deploy with the compose files and the .env that the server's containers were started with."
+        yield Finding(VARIABLE, f"{container.service}.{name}", fact, remedy)
+
+
+def _compare_files(container: Container, sent: dict[str, Files]) -> Iterator[Finding]:
+    for mount in (it for it in container.mounts if it["Destination"] in sent):
+        target = mount["Destination"]
+        old, new = container.files.get(target, {}), sent[target]
+        if paths := sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
+            fact = f"service {container.service} would not get {join_names(paths)} as in the server's {mount['Source']}"
+            yield Finding(FILE, f"{container.service}:{target}", fact, "Copy the server's files into your project.")
+
+
+def _compare_image(container: Container, desired: Desired, state: State, project: Project) -> Iterator[Finding]:
+    """Compare a pulled image by its digest. Two builds always differ, so compare the versions that they declare."""
+    service, old_id = container.service, container.inspected["Image"]
+    if build := desired.steps[service]["build"]:
+        old, new = (_parse_variables(read(it, "Config.Env")) for it in (container.image, state.built.get(build)))
+        if changed := [it for it in old if it.endswith(("_VERSION", "_MAJOR")) and new.get(it, old[it]) != old[it]]:
+            fact = f"the build of service {service} has another {', '.join(changed)} than the image of Compose"
+            yield Finding(IMAGE, service, fact, "Pin its base image to the version that runs.")
+        return
+    reference, pins = state.images[service].reference, container.image.get("RepoDigests") or []
+    new_id = reference.partition("@")[2] or project.image_ids.get(reference)
+    if new_id not in (old_id, *(it.partition("@")[2] for it in pins)):
+        running = f"{container.inspected['Config']['Image']} ({old_id.removeprefix('sha256:')[:12]})"
+        fact = f"service {service} would get the image {reference}, but Compose runs {running}"
+        remedy = f"To keep that version, write `image: {pins[0]}`." if pins else "Name the version that runs."
+        yield Finding(IMAGE, service, fact, remedy)
+
+
+def _check_volumes(state: State, project: Project, data: DataPlan, record: Record) -> Iterator[Finding]:
+    """Yield the volumes with data of their own. Only the user knows which side is newer."""
+    owners = {it["Name"]: it["Hostname"] for it in state.volumes if it["Hostname"]}
+    filled = {it for it in data.copies if it in owners or it in project.host_volumes} - set(record.disposable)
+    elsewhere = {it for it in data.in_place if owners.get(it, project.hostname) != project.hostname}
+    for name in sorted(filled | elsewhere):
+        fact = (
+            f"volume {name} already has data on {owners.get(name, project.hostname)}, which may be newer. The move "
+            f"would set it aside, and take {data.copies.get(name, name)} of {project.hostname}"
+        )
+        yield Finding(REPLACE, name, fact, f"Compare them first; `swarm volume export {name} FOLDER` gets the former.")
+
+
+def _check_placement(plan: Plan, project: Project, data: DataPlan) -> Iterator[Finding]:
+    managed = {*data.copies, *(data.in_place & plan.volumes)}
+    for short, change in plan.services.items():
+        host = read_fixed_host(change.spec)
+        if host not in ("", project.hostname) and any(it.get("Source") in managed for it in list_mounts(change.spec)):
+            fact = f"service {short} must run on {host}, but its data is on {project.hostname}"
+            yield refuse_move(project.name, fact, "Add the constraint after the move, and run `swarm volume move`.")
+
+
+def _name_owner(listed: Json) -> str:
+    return str((listed["Labels"] or {}).get(PROJECT) or listed["Names"][0].lstrip("/"))
+
+
+def _check_neighbours(plan: Plan, project: Project, data: DataPlan) -> Iterator[Finding]:
+    for other in project.others:
+        if _name_owner(other) == project.name:
+            fact = f"the one-off container {other['Names'][0].lstrip('/')} of {project.name} is running"
+            yield refuse_move(project.name, fact, "Wait for it, or stop it.")
+    joined = {name for it in project.containers for name in it.endpoints} - {"bridge", "host", "none"}
+    for network in sorted(joined):
+        for owner in sorted(set(map(_name_owner, project.list_guests(network))) - {project.name}):
+            fact = f"{owner} shares the network {network} with {project.name}, and could not reach the stack on it"
+            severity = Severity.ERROR if network in _list_new_networks(plan) else None  # the stack needs its name
+            yield Finding(NEIGHBOUR, owner, fact, f"Connect them through a published port first. {_MANUAL}", severity)
+    for other in (it for it in project.others if not it["Names"][0].startswith("/swarm-")):  # the agent's own
+        sources = [it.get("Name") or it.get("Source", "") for it in other["Mounts"] or ()]
+        for volume, source in data.copies.items():
+            if any(is_inside(it, source) for it in sources):
+                fact = f"{_name_owner(other)} mounts {source}, but the stack will use its copy in volume {volume}"
+                remedy = "To keep sharing a folder, mount it by its absolute path."
+                yield Finding(NEIGHBOUR, _name_owner(other), fact, remedy)

@@ -1,0 +1,172 @@
+"""Reads, stops and restarts a Compose project through its host's agent. Each change can be repeated."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import io
+import posixpath
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from urllib.parse import urlencode
+
+from ...api.answers import Json
+from ...api.client import Client, join_path
+from ...api.errors import ApiError, parse_refusal
+from ...api.polling import PATIENCE, poll
+from ...resources.patch import read
+from ..image.images import query_each
+from .project import PROJECT, Container, Files, Project, group_by_start
+from .record import Record
+
+SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it stops a container or copies a folder
+_LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
+
+
+class NodeClient(Client):
+    """A client of any node's agent, through the manager's."""
+
+    def __init__(self, manager: Client, node: str, hostname: str) -> None:
+        super().__init__(timeout=manager.timeout, name=hostname)
+        self._manager, self._node = manager, node
+
+    def open(self) -> http.client.HTTPConnection:
+        """Return a new connection."""
+        connection = self._manager.with_timeout(self.timeout).open()
+        connect_manager = connection.connect
+
+        def connect_node() -> None:
+            connect_manager()
+            call = f"POST /swarm-agent/v1/nodes/{self._node}/socket"
+            connection.sock.sendall(f"{call} HTTP/1.1\r\nHost: agent\r\n\r\n".encode())
+            with http.client.HTTPResponse(connection.sock) as response:
+                response.begin()
+                if response.status != 101:  # a 404 must not pass for the node's answer
+                    raise OSError(parse_refusal(call, response.status, response.read()).reason)
+
+        connection.connect = connect_node  # type: ignore[method-assign]
+        return connection
+
+
+class ComposeHost:
+    """The methods raise ClientError."""
+
+    def __init__(self, client: Client, project: str, node: str, hostname: str) -> None:
+        self._client, self._patient = client, client.with_timeout(SILENCE)
+        self._empty = Project(project, node, hostname, [])
+        self._filter = {"label": {f"{PROJECT}={project}": True}}
+
+    def read_project(self) -> Project:
+        """Return the project's containers and networks, and the host's other containers."""
+        ids = [it["Id"] for it in self._client.get("/containers/json", all=True, filters=self._filter)]
+        inspected = query_each(lambda it: self._client.find(f"/containers/{it}/json"), ids)
+        labelled = sorted((Container(it) for it in inspected.values() if it), key=lambda it: it.name)
+        # Any container inherits the project's label from an image that Compose has built.
+        own = [it for it in labelled if it.read_label("oneoff") == "False"]
+        others = [it for it in self._client.get("/containers/json") if all(it["Id"] != one.id for one in own)]
+        return replace(self._empty, containers=own, networks=self._list_networks(), others=others)
+
+    def _list_networks(self) -> list[Json]:
+        return [it for it in self._client.get("/networks", filters=self._filter) if it["Scope"] == "local"]
+
+    def add_details(self, project: Project, images: Iterable[str], files: dict[str, dict[str, Files]]) -> Project:
+        """Return the project with what the checks compare. `files` has the targets to read, by service."""
+        names = {*images, *(it.inspected["Image"] for it in project.containers)}
+        found = query_each(lambda it: self._client.find(f"/images/{it}/json") or {}, names)
+        containers = []
+        for container in project.containers:
+            targets = {it["Destination"] for it in container.mounts} & files.get(container.service, {}).keys()
+            contents = {target: self._read_files(container, target) for target in targets}
+            containers.append(Container(container.inspected, found[container.inspected["Image"]], contents))
+        return replace(
+            project,
+            containers=containers,
+            host_volumes=frozenset(it["Name"] for it in self._client.get("/volumes")["Volumes"] or ()),
+            image_ids={name: image["Id"] for name, image in found.items() if image},
+        )
+
+    def _read_files(self, container: Container, path: str) -> Files:
+        """Return the regular files of a mount; none if it is unreadable or large."""
+        import tarfile  # other deployments start faster without it
+
+        target, packed = join_path("/containers", container.id, f"archive?{urlencode({'path': path})}"), bytearray()
+        try:
+            for piece in self._client.stream("GET", target):
+                packed += piece
+                if len(packed) > _LARGEST_ARCHIVE:
+                    return {}
+        except ApiError:
+            return {}
+        with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+            opened = {member.name: archive.extractfile(member) for member in archive if member.isfile()}
+            return {posixpath.join(posixpath.dirname(path), name): it.read() for name, it in opened.items() if it}
+
+    def call_original(self, action: str, volume: str, source: str, listing: Json | None = None) -> Json:
+        """Make one of the calls in the agent's api/originals.py."""
+        return dict(self._patient.post(f"/swarm-agent/v1/originals/{volume}/{action}", listing, source=source))
+
+    def stop_containers(self, project: Project) -> None:
+        """Stop the containers for good, dependents first. The engine knows their signals and grace periods."""
+        _run_all(lambda it: self._set_restart(it, {"Name": "no"}), project.containers)
+        for group in reversed(list(group_by_start(project.containers))):
+            _run_all(lambda it: self._patient.post(f"/containers/{it.id}/stop"), group)
+
+    def _set_restart(self, container: Container, policy: Json) -> None:
+        self._client.post(f"/containers/{container.id}/update", {"RestartPolicy": policy})
+
+    def remove_networks(self, record: Record) -> None:
+        """Free the networks' names for the stack."""
+        for network in self._list_networks():
+            if network["Name"] in record.networks:
+                self._client.delete(f"/networks/{network['Id']}")
+
+    def remove_containers(self, containers: list[Container]) -> None:
+        """Remove stopped containers, and keep their anonymous volumes."""
+        _run_all(lambda it: self._client.delete(f"/containers/{it.id}"), containers)
+
+    def restart_project(self, record: Record) -> None:
+        """Give the containers their networks and restart policies again, and start those that ran."""
+        project = self.read_project()
+        for name in record.networks.keys() - {it["Name"] for it in project.networks}:
+            self._create_network(record.networks[name])
+        known = [it for it in project.containers if it.id in record.containers]
+        for container in known:
+            self._set_restart(container, record.containers[container.id]["restart"])
+            if not container.runs:
+                self._reconnect(container, record)
+        for group in group_by_start([it for it in known if record.containers[it.id]["ran"]]):
+            for other in known:
+                if any(it.needs.get(other.service) == "service_healthy" for it in group):
+                    self._await_health(other)
+            _run_all(lambda it: self._client.post(f"/containers/{it.id}/start"), group)
+
+    def _create_network(self, request: Json) -> None:
+        request = {**request, "CheckDuplicate": True}
+        for _waited in poll(PATIENCE):
+            try:
+                self._client.post("/networks/create", request)
+            except ApiError as error:
+                if error.status != 409:  # the bridge of the stack's network still has the name
+                    break
+            else:
+                return
+        self._client.post("/networks/create", {**request, "IPAM": None})  # another network may have the subnet now
+
+    def _reconnect(self, container: Container, record: Record) -> None:
+        """Connect a stopped container anew, because it remembers its networks by their former ids."""
+        for name, endpoint in record.containers[container.id]["endpoints"].items():
+            if name in record.networks:
+                with contextlib.suppress(ApiError):  # an earlier attempt has disconnected it
+                    self._client.post(f"/networks/{name}/disconnect", {"Container": container.id, "Force": True})
+                self._client.post(f"/networks/{name}/connect", {"Container": container.id, "EndpointConfig": endpoint})
+
+    def _await_health(self, container: Container) -> None:
+        for _waited in poll(PATIENCE):
+            if read(self._client.get(f"/containers/{container.id}/json"), "State.Health.Status") != "starting":
+                return
+
+
+def _run_all(change: Callable[[Container], object], containers: list[Container]) -> None:
+    with ThreadPoolExecutor(5) as pool:  # sshd allows ten sessions
+        list(pool.map(change, containers))

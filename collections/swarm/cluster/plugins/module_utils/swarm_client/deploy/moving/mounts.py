@@ -1,0 +1,167 @@
+"""Decides what becomes of the data in each mount of the Compose containers. No I/O.
+
+A mount's successor is what the same service mounts at the same path in the stack. If both have one source, the data
+stays in place. If the successor is another volume, it gets a copy. All other data stays behind.
+"""
+
+from __future__ import annotations
+
+import base64
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from ...api.answers import Json
+from ...resources.patch import labels_of, read
+from ...resources.service_values import mode_of
+from ..changes import Plan
+from ..data.kept_folders import SCRATCH, clean_path
+from ..data.project_folders import PATH, read_mount_labels
+from ..data.storage import read_fixed_host
+from ..data.writes import is_scratch
+from ..desired import EMPTY, Desired
+from ..state import SLOT, list_mounts
+from .project import Container, Files, Project, name_source
+
+_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run)(/.*)?|/etc/(localtime|timezone)|.*\.sock")
+
+
+@dataclass(frozen=True)
+class LeftMount:
+    """A mount whose data the stack would not have."""
+
+    service: str
+    target: str
+    source: str
+    reason: str
+
+
+@dataclass
+class DataPlan:
+    """A source is a volume's name or a path of the host."""
+
+    copies: dict[str, str] = field(default_factory=dict)  # the source of each volume that gets a copy
+    in_place: set[str] = field(default_factory=set)  # the sources that the stack mounts too
+    left: list[LeftMount] = field(default_factory=list)
+
+
+def is_inside(path: str, folder: str) -> bool:
+    """Return whether a path is this folder or lies below it."""
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def is_anonymous(mount: Json) -> bool:
+    """Return whether the engine has named a container's volume."""
+    return bool(re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")))
+
+
+def list_sent_files(desired: Desired) -> dict[str, dict[str, Files]]:
+    """Return the files that travel as secrets and configs, by service and by the target of the mount they replace."""
+    found = {}
+    for short, given in desired.services.items():
+        files = dict(_list_blobs(given, desired))
+        folders = [clean_path(it["target"]) for it in given["mounts"] if it["type"] == "tmpfs"]  # they lie on one
+        groups = {top: {it: files[it] for it in files if is_inside(it, top)} for top in (*files, *folders)}
+        found[short] = {target: group for target, group in groups.items() if group}
+    return found
+
+
+def _list_blobs(given: Json, desired: Desired) -> Iterator[tuple[str, bytes]]:
+    for kind, folder in (("secrets", "/run/secrets"), ("configs", "/")):
+        for entry in given.get(kind) or ():
+            if encoded := desired.contents.get(f"{kind}/{entry['key']}"):
+                content = base64.b64decode(encoded)
+                target = clean_path(posixpath.join(folder, entry.get("target") or entry["key"]))
+                yield target, b"" if content == EMPTY else content
+
+
+def plan_data(project: Project, desired: Desired, plan: Plan, is_only_host: bool) -> DataPlan:
+    """Return the fate of each mount. `plan` creates all services of the stack."""
+    mounts = [(container, mount) for container in project.containers for mount in container.mounts]
+    successors = {container.id: _find_successors(container, project, plan) for container in project.containers}
+    mounted = {_read_source(it) for change in plan.services.values() for it in list_mounts(change.spec)}
+    data = DataPlan(in_place=mounted & {name_source(mount) for _container, mount in mounts})
+    for container, mount in mounts:
+        successor = successors[container.id].get(mount["Destination"], {})
+        if (source := _find_copy_source(mount, successor)) and successor["Source"] not in data.in_place:
+            data.copies.setdefault(successor["Source"], source)
+    files = list_sent_files(desired)
+    for container, mount in mounts:
+        service, target, source = container.service, mount["Destination"], name_source(mount)
+        spec = plan.services[service].spec if service in plan.services else {}
+        if target in files.get(service, {}) or _is_temporary(mount, spec):  # checks.py compares the files
+            continue
+        successor = successors[container.id].get(target, {})
+        if _read_source(successor) == source:
+            is_tied = is_only_host or source in plan.volumes or read_fixed_host(spec) == project.hostname
+            is_remote = mount.get("Driver", "local") != "local" or read(successor, "VolumeOptions.DriverConfig")
+            reason = "" if is_tied or is_remote or not mount["RW"] else "the service may run on another host"
+        else:
+            reason = _explain_absence(mount, successor, data)
+        if reason:
+            data.left.append(LeftMount(service, target, source, reason))
+        data.left += _find_hidden_folders(container, mount, successors[container.id], data)
+    return data
+
+
+def _read_source(successor: Json) -> str:
+    return posixpath.normpath(successor["Source"]) if successor.get("Source") else ""
+
+
+def _find_successors(container: Container, project: Project, plan: Plan) -> dict[str, Json]:
+    """Return the mounts of the task that replaces a container, by target. Compose's numbers may have gaps."""
+    if container.service not in plan.services:
+        return {}
+    spec = plan.services[container.service].spec
+    replicas = [it for it in project.containers if it.service == container.service]
+    slot = sorted(replicas, key=lambda it: it.read_label("container-number").zfill(9)).index(container) + 1
+    has_task = slot <= (read(spec, "Mode.Replicated.Replicas") or 1)
+    return {
+        clean_path(it["Target"]): {**it, "Source": SLOT.sub(str(slot), it.get("Source", ""))}
+        for it in list_mounts(spec)
+        if has_task or not SLOT.search(it.get("Source", ""))
+    }
+
+
+def _find_copy_source(mount: Json, successor: Json) -> str:
+    """Return what the successor's whole volume must be a copy of; "" if it cannot get one."""
+    name, driver = successor.get("Source", ""), read(successor, "VolumeOptions.DriverConfig") or {}
+    is_plain = driver.get("Name", "") in ("", "local") and not driver.get("Options")
+    if successor.get("Type") != "volume" or not name or "{{" in name or not is_plain:
+        return ""
+    source, subpath = name_source(mount), read(successor, "VolumeOptions.Subpath")
+    if not subpath:
+        return source
+    return source.removesuffix(f"/{subpath}") if source.endswith(f"/{subpath}") else ""
+
+
+def _is_temporary(mount: Json, spec: Json) -> bool:
+    if mount["Type"] == "bind":
+        return bool(_NO_DATA.fullmatch(mount["Source"]))
+    if not spec or not is_anonymous(mount):
+        return False
+    return mode_of(spec).endswith("-job") or is_scratch(labels_of(spec).get(SCRATCH, ""), mount["Destination"])
+
+
+def _explain_absence(mount: Json, successor: Json, data: DataPlan) -> str:
+    """Return why the stack lacks the data of a mount that it does not take as it is; "" if it has the data."""
+    if successor.get("Type") in ("volume", "bind") and successor["Source"]:
+        is_copied = data.copies.get(successor["Source"]) == _find_copy_source(mount, successor)
+        return "" if is_copied else f"the service mounts {successor['Source']} there, which cannot get a copy of it"
+    if successor:
+        return "the service has only this machine's files there, or an empty folder"
+    is_elsewhere = any(is_inside(name_source(mount), it) for it in {*data.in_place, *data.copies.values()} - {"/"})
+    return "the stack does not mount it" if mount["RW"] and not is_elsewhere else ""
+
+
+def _find_hidden_folders(
+    container: Container, mount: Json, successors: dict[str, Json], data: DataPlan
+) -> Iterator[LeftMount]:
+    """Yield the subfolders of a mount that get volumes of their own, although no container mounts them."""
+    for target, successor in successors.items():
+        is_empty = successor.get("Type") == "volume" and successor["Source"] not in {*data.copies, *data.in_place}
+        is_below = target != mount["Destination"] and is_inside(target, mount["Destination"])
+        if is_empty and is_below and PATH in read_mount_labels(successor):
+            source = posixpath.join(name_source(mount), posixpath.relpath(target, mount["Destination"]))
+            yield LeftMount(container.service, target, source, f"the new volume {successor['Source']} hides it")

@@ -1,0 +1,115 @@
+"""The steps by which a stack's first deployment replaces the Compose project of the same name.
+
+1. Note the containers in the record, turn off their restart policies, and stop them.
+2. Copy their data into volumes, and mark the record as copied.
+3. Start the stack. If that fails, undo.py runs the containers again.
+4. Remove the containers, so that Compose cannot start them. Their folders and volumes stay.
+
+No task exists before the mark, so a retry copies everything again. After the mark it copies nothing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from ...api.client import Client
+from ...api.errors import ClientError
+from ...api.waits import Tell
+from ...resources import image_copies, volume_changes
+from ..changes import Plan
+from ..desired import Desired, Options
+from ..image.images import collect_images, query_each
+from ..rollout.lock import Lock
+from ..state import State
+from .host import ComposeHost
+from .mounts import DataPlan
+from .project import Project
+from .record import Record, RecordStore
+from .undo import undo_move
+
+
+@dataclass
+class Move:
+    """One planned move. The methods raise ClientError."""
+
+    client: Client
+    desired: Desired
+    options: Options
+    host: ComposeHost
+    project: Project
+    record: Record
+    data: DataPlan
+
+    def __post_init__(self) -> None:
+        self._records = RecordStore(self.client, self.desired.name)
+
+    @contextlib.contextmanager
+    def replace_containers(
+        self, state: State, plan: Plan, lock: Lock, tell: Tell, warnings: list[str]
+    ) -> Iterator[None]:
+        """Hand the project's data to the stack, which the block starts."""
+        is_resumed = self.record.is_copied
+        try:
+            if not is_resumed:
+                self._send_images(state, plan)
+                self._note_intent(state, plan, lock)
+                self._stop_and_copy(plan, lock, tell)
+            yield
+        except ClientError as error:
+            if is_resumed:  # the stack may have run for days
+                result = ["Compose stays stopped, because the stack's data may be newer. Deploy again, or go back."]
+            else:
+                tell(f"The move has failed. Starting the Compose project on {self.project.hostname} again.")
+                result = undo_move(self.client, self.desired, self.options, self.host, self.data, lock)
+            raise ClientError("\n".join([str(error), *result])) from None
+        try:
+            self.host.remove_containers(self.project.containers)
+            self._records.delete()
+        except ClientError as error:
+            warnings.append(f"Compose's containers are not removed: {error.reason}. Deploy again to finish the move.")
+
+    def _send_images(self, state: State, plan: Plan) -> None:
+        """Give the host the manager's images while Compose still runs. It only shortens the pause, so it may fail."""
+        images = collect_images([{"Spec": it.spec} for it in plan.services.values()], "Spec")
+        for image in sorted(images) if self.project.node != state.manager else ():
+            with contextlib.suppress(ClientError):
+                list(image_copies.push_image(self.client, image, "", [self.project.node], self.options.timeout))
+
+    def _note_intent(self, state: State, plan: Plan, lock: Lock) -> None:
+        managed = {it["Name"] for it in state.volumes}
+        created = self.data.copies.keys() - managed - self.project.host_volumes
+        adopted = (self.data.in_place & plan.volumes) - managed
+        self.record = replace(
+            self.record.note_project(self.project),
+            disposable=sorted(created.union(self.record.disposable)),
+            adopted=sorted(adopted.union(self.record.adopted)),
+        )
+        lock.confirm()
+        self._records.write(self.record)
+
+    def _stop_and_copy(self, plan: Plan, lock: Lock, tell: Tell) -> None:
+        tell(f"Stopping the Compose project on {self.project.hostname}.")
+        self.host.stop_containers(self.project)
+        stopped = self.record.note_project(self._read_stopped_project())
+        self.host.remove_networks(self.record)
+        tell("Handing its data to the stack.")
+        query_each(lambda it: self._fill_volume(it, lock), {*self.data.copies, *(self.data.in_place & plan.volumes)})
+        if restarted := stopped.list_restarted(self._read_stopped_project()):
+            raise ClientError(f"another program has started {', '.join(restarted)} during the move")
+        lock.confirm()
+        self._records.write(replace(stopped, is_copied=True))
+
+    def _read_stopped_project(self) -> Project:
+        project = self.host.read_project()
+        if names := [it.name for it in project.containers if it.runs or it.id not in self.record.containers]:
+            remedy = "turn off the cron job or the systemd unit that runs Compose"
+            raise ClientError(f"another program has started {', '.join(names)} during the move", remedy=remedy)
+        return project
+
+    def _fill_volume(self, name: str, lock: Lock) -> None:
+        source = self.data.copies.get(name)
+        copy = self.host.call_original("copy", name, source)["Copy"] if source else ""
+        lock.confirm()  # a client that has slept must not replace what another has started
+        volume_changes.await_arrival(self.client, volume_changes.adopt_copy(self.client, name, self.project.node, copy))

@@ -1,0 +1,110 @@
+"""Finds the Compose project that a deployment would replace, and plans the stack as if its data had arrived."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ...api.client import Client
+from ...api.errors import ClientError
+from ...resources.survey import HostSurvey
+from ..changes import Plan
+from ..data import merges
+from ..desired import Desired, Options
+from ..plan.planning import make_plan
+from ..state import State, VolumeFiles
+from . import checks
+from .host import ComposeHost, NodeClient
+from .mounts import DataPlan, is_anonymous, list_sent_files, plan_data
+from .move import Move
+from .project import Project
+from .record import Record, RecordStore
+
+
+def plan_with_move(client: Client, desired: Desired, state: State, options: Options) -> tuple[State, Plan, Move | None]:
+    """Return a deployment's plan, the state that it assumes, and its move, if any. Raises ClientError."""
+    hosts = [it for it in state.survey if _has_project(it, desired.name)]
+    may_be_moving = state.survey and (hosts or not state.services) and not options.uses_key and not desired.stack_file
+    record = RecordStore(client, desired.name).read() if may_be_moving else None
+    if record:
+        hosts += [it for it in state.survey if it.node_id == record.node and it not in hosts]
+    if not hosts or desired.stack_file or (state.services and not (record and record.is_copied)):
+        return state, _plan_beside(desired, state, options, hosts), None
+    if obstacle := checks.find_obstacle(desired, options, hosts):
+        plan = make_plan(desired, state, options)
+        plan.findings.append(obstacle)
+        return state, plan, None
+
+    node, hostname = hosts[0].node_id, hosts[0].hostname
+    if hosts[0].error:
+        raise ClientError(f"cannot continue the move of {desired.name} on {hostname}: {hosts[0].error}")
+    host = ComposeHost(NodeClient(client, node, hostname), desired.name, node, hostname)
+    project = host.read_project()
+    if not project.containers and not state.services:
+        raise ClientError(
+            f"the containers of {desired.name} on {hostname} were removed during its move, so its volumes may lack "
+            f"data. Run `docker compose up -d` there, check the data, and deploy again. To take the volumes as they "
+            f"are, remove the configs {desired.name}.move-* with `swarm docker config rm`."
+        )
+    record = record if record and record.node == node else Record(node)
+    if record.is_copied and record.list_restarted(project):  # either side may have the newer data now
+        if state.services:
+            return state, _plan_beside(desired, state, options, hosts), None
+        record = replace(record, is_copied=False, disposable=[])
+    move = Move(client, desired, options, host, project, record, DataPlan())
+    state = assume_host(desired, state, project)
+    return _plan_rest(move, state) if record.is_copied else _plan_whole(move, state)
+
+
+def _has_project(host: HostSurvey, name: str) -> bool:
+    return any(it.project == name and it.has_run and not it.is_one_off for it in host.containers)
+
+
+def _plan_beside(desired: Desired, state: State, options: Options, hosts: list[HostSurvey]) -> Plan:
+    plan = make_plan(desired, state, options)
+    plan.findings += checks.warn_of_namesakes(desired.name, hosts)
+    return plan
+
+
+def assume_host(desired: Desired, state: State, project: Project) -> State:
+    """Return the state with what the containers show: the host of all local data, and the VOLUMEs of unread images."""
+    here = [{"Hostname": project.hostname, "Volume": {"Driver": "local", "Options": None}}]
+    volume_hosts = {name: here for step in desired.steps.values() for name in step["local"]}
+    for name, answers in state.volume_hosts.items():
+        volume_hosts[name] = [it for it in answers if it["Hostname"] == project.hostname] or answers
+    images = dict(state.images)
+    for container in project.containers:
+        if container.service in images and images[container.service].is_unread:
+            folders = [it["Destination"] for it in container.mounts if is_anonymous(it)]
+            images[container.service] = replace(images[container.service], folders=folders)
+    return replace(state, volume_hosts=volume_hosts, images=images)
+
+
+def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
+    plan = make_plan(move.desired, state, move.options)
+    plan.findings.append(checks.describe_move(move.project, plan))
+    plan.notes.append("An earlier run has stopped Compose and copied its data, so nothing is copied again.")
+    return state, plan, move
+
+
+def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
+    desired = move.desired
+    unpinned = [it.reference for it in state.images.values() if it.reference and "@" not in it.reference]
+    project = move.host.add_details(move.project, unpinned, list_sent_files(desired))
+    data = plan_data(project, desired, make_plan(desired, state, move.options), is_only_host=len(state.nodes) == 1)
+    move = replace(move, project=project, data=data)
+    state = replace(state, volume_files=state.volume_files | _preview_merges(move))
+    plan = make_plan(desired, state, move.options)
+    plan.findings += checks.check_move(desired, state, plan, project, data, move.record)
+    plan.notes += checks.describe_data(data)
+    return state, plan, move
+
+
+def _preview_merges(move: Move) -> dict[str, VolumeFiles]:
+    """Compare the project's files with the server's, so that a conflict stops the plan while Compose still runs."""
+    found = {}
+    for folder in move.desired.folders:
+        volume = folder["volume"]
+        if volume in move.data.copies and folder["listing"]:
+            answer = move.host.call_original("preview", volume, move.data.copies[volume], folder["listing"])
+            found[volume] = merges.parse_preview(answer, folder)
+    return found

@@ -1,0 +1,4 @@
+FROM python:3.13-alpine
+COPY app.py /
+VOLUME /state
+CMD ["python", "/app.py"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from dataclasses import replace
 
 from swarm_cli.questions import read_consent
 from swarm_cli.session import Session
@@ -19,6 +20,8 @@ from swarm_client.deploy.rollout.lock import hold_lock, identify_user
 from swarm_client.deploy.rollout.rolling import Rollout
 from swarm_client.deploy.run import Outcome
 from swarm_client.resources.history import Recorder
+from swarm_client.resources.origins import Origin
+from swarm_client.resources.registry_logins import LoginOptions
 from swarm_client.resources.service import Services
 
 from .stack import Stack
@@ -51,7 +54,7 @@ class Changing:
 
     def services(self, logins: bool = False) -> Services:
         """With `logins`, the services get the user's registry credentials."""
-        return Services(self._access.client, False, {"with_registry_auth": logins}, self.outcome.warnings)
+        return Services(self._access.client, False, LoginOptions(use_docker=logins), self.outcome.warnings)
 
     def _applier(self, logins: bool) -> Applier:
         assert self._lock is not None
@@ -75,9 +78,9 @@ class Changing:
         self._rollout.confirm_services(self._output.progress)
 
     @contextlib.contextmanager
-    def recorded(self, success: str, **origin: object) -> Iterator[None]:
+    def recorded(self, success: str, origin: Origin) -> Iterator[None]:
         """Make the block an entry of the history."""
-        origin = {"User": identify_user(), **origin}
+        origin = replace(origin, user=identify_user())
         recorder = Recorder(self._access.client, self.state.stack, origin, self.outcome.warnings, self.state.history)
         recorder.allowed = self._consent.waived
         with recorder.record_result(success):

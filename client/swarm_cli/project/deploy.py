@@ -11,7 +11,6 @@ from swarm_cli.arguments import Commands, add_allow, add_services, add_timeout, 
 from swarm_cli.output import Output
 from swarm_cli.questions import read_consent
 from swarm_cli.session import Session
-from swarm_client.api.answers import Json
 from swarm_client.compose.nodes import Findings
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import describe_backup
@@ -30,6 +29,7 @@ from swarm_client.project.plan_text import (
     format_unread_images,
 )
 from swarm_client.project.preparing import prepare_project
+from swarm_client.resources.origins import Origin
 from swarm_client.transport.manager import Manager
 
 from .files import read_with_stored
@@ -105,7 +105,7 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
     consent = read_consent(options)
     desired, origin = _read(session, building)
     desired = select_services(desired, options.services, options.no_deps, options.prune)
-    report.stack, report.commit = desired.name, origin["Commit"]
+    report.stack, report.commit = desired.name, origin.commit
     settings = building.start(desired, assemble_options(vars(options), desired, origin))
     deployment = Deployment(session.client, desired, settings, consent)
     outcome = report.outcome = deployment.outcome
@@ -131,7 +131,7 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
     output.warn(outcome.warnings)
 
 
-def _read(session: Session, building: Building) -> tuple[Desired, Json]:
+def _read(session: Session, building: Building) -> tuple[Desired, Origin]:
     findings = Findings()
     try:
         project = read_with_stored(session, findings)
@@ -148,7 +148,7 @@ class _Terminal:
     manager: Manager
     desired: Desired
     building: Building
-    origin: Json
+    origin: Origin
     outcome: Outcome
     losses: LossNews
     plans: list[Plan] = field(default_factory=list)

@@ -19,7 +19,7 @@ from swarm_client.deploy.desired import prefix_service
 from swarm_client.operations.maintenance import read_maintenance
 from swarm_client.project.plan_text import format_plan
 from swarm_client.resources import history, logs, survey
-from swarm_client.resources.repositories import limit_origin
+from swarm_client.resources.origins import Origin, limit_origin
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.rules.grants import LOST_GRANT
 from swarm_client.rules.words import format_count
@@ -91,10 +91,10 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         output.line("Nothing was changed.")
         return
     output.confirm("Remove it anyway?", options.yes or not losses)
-    is_final = options.forget or (leaving and not any(entry["Kept"] for entry in state.history))
+    is_final = options.forget or (leaving and not any(entry.kept for entry in state.history))
     if is_final and not losses:
         ask_on_terminal("No rollback can undo this. Continue?", options.yes)
-    with changing.recorded("removed", **limit_origin({}, only)) if leaving else contextlib.nullcontext():
+    with changing.recorded("removed", limit_origin(Origin(), only)) if leaving else contextlib.nullcontext():
         changing.apply(plan)
     if not only and (leaving or not state.services):  # afterwards, `docker compose down -v` cannot delete the volumes
         survey.await_release(stack.client, stack.name, options.timeout)

@@ -14,6 +14,7 @@ from swarm_cli.output import Output
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
+from swarm_client.api.answers import to_json
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.env_import import read_imported_values
 from swarm_client.compose.finding import find_working_folder
@@ -32,7 +33,7 @@ from swarm_client.resources.volumes import read_feature_level
 
 from .files import name_elsewhere, project_folder, read_file
 from .known import check_name
-from .stack import Stack, moment
+from .stack import Stack, format_local_time
 
 _NAME = re.compile(r"[\w.\[\]-]+")
 
@@ -175,19 +176,12 @@ def list_names(session: Session, output: Output, is_all: bool, form: str) -> Non
     if stack and not entries:
         check_name(session, stack)
     if form == "json":
-        output.json([{key: it[key] for key in ("Stack", "Name", "UpdatedAt", "User", "Files")} for it in entries])
+        output.json(
+            [{key: to_json(it)[key] for key in ("Stack", "Name", "UpdatedAt", "User", "Files")} for it in entries]
+        )
     elif entries:
         first = 1 if stack else 0
-        rows = [
-            (
-                it["Stack"],
-                it["Name"],
-                _format_time(it["UpdatedAt"]),
-                it["User"],
-                ", ".join(it["Files"]),
-            )
-            for it in entries
-        ]
+        rows = [(it.stack, it.name, format_local_time(it.updated_at), it.user, ", ".join(it.files)) for it in entries]
         output.table(("STACK", "NAME", "SET", "BY", "FILES")[first:], (row[first:] for row in rows))
     else:
         output.aside(f"No variable is stored for {stack or 'any stack'}")
@@ -206,10 +200,6 @@ def remove_variables(session: Session, options: argparse.Namespace, output: Outp
     _store(session, stack, present, plan_changes(present, {}, options.names or present), has_asked=options.is_all)
 
 
-def _format_time(text: str) -> str:
-    return f"{moment(text).astimezone():%Y-%m-%d %H:%M %Z}"
-
-
 def list_history(session: Session, output: Output, names: list[str], form: str) -> None:
     """List the last ten changes of each variable, oldest first. Values are not shown."""
     stack = Stack(session)
@@ -222,8 +212,8 @@ def list_history(session: Session, output: Output, names: list[str], form: str) 
     elif records:
         rows = []
         for it in records:
-            earlier = f"set {_format_time(it.set_at)} by {it.set_by}" if it.has_value else "purged" * it.purged
-            rows.append((str(it.change), _format_time(it.created_at), it.user, it.action, it.name, earlier))
+            earlier = f"set {format_local_time(it.set_at)} by {it.set_by}" if it.has_value else "purged" * it.purged
+            rows.append((str(it.change), format_local_time(it.created_at), it.user, it.action, it.name, earlier))
         output.table(("CHANGE", "TIME", "BY", "ACTION", "NAME", "EARLIER VALUE"), rows)
     else:
         output.aside(f"No change of a variable is recorded for {stack}")
@@ -240,7 +230,7 @@ def restore_variables(session: Session, options: argparse.Namespace, output: Out
     records = variable_history.read_history(stack.client, stack.name, with_values=True)
     chosen = variable_history.choose_records(records, options.names, options.change)
     for record in {it.change: it for it in chosen}.values():
-        output.line(f"Undoing change {record.change} ({_format_time(record.created_at)}, {record.user})")
+        output.line(f"Undoing change {record.change} ({format_local_time(record.created_at)}, {record.user})")
     present = read_variables(stack.client, stack.name)
     changes = variable_history.plan_restore(present, records, chosen)
     output.warn(changes.warnings)

@@ -9,9 +9,10 @@ from swarm_client.api.answers import Json
 from swarm_client.deploy.data.backup_plans import ID, list_finished_backups
 from swarm_client.resources.history import LEVEL, read_history
 from swarm_client.resources.image_copies import find_lost
+from swarm_client.resources.origins import Entry
 
 from .known import check_name
-from .stack import Stack, moment
+from .stack import Stack, format_local_time
 
 _FIELDS = ("Number", "CreatedAt", "User", "Commit", "Result", "Restores", "Kept", "Images", "LostImages", "Source")
 
@@ -27,45 +28,36 @@ def history(session: Session, output: Output, form: str) -> None:
     entries = read_history(stack.client, stack.name, LEVEL)
     if not entries:
         check_name(session, stack)
-    lost = find_lost(stack.client, stack.name, (image for entry in entries for image in entry["Images"]))
-    entries = [_mark_lost_images(entry, lost) for entry in entries]
+    lost = find_lost(stack.client, stack.name, (image for entry in entries for image in entry.images))
     if form == "json":
-        output.json([_make_document(entry) for entry in entries])
+        output.json([_make_document(entry, lost) for entry in entries])
     elif entries:
         columns = {"BACKUP": _backups, "EVIDENCE": lambda entry: _describe_evidence(entry, stack.name)}
-        columns["ALLOWED"] = lambda entry: ", ".join(entry.get("Allowed", ()))
+        columns["ALLOWED"] = lambda entry: ", ".join(entry.allowed)
         filled = {title: describe for title, describe in columns.items() if any(map(describe, entries))}
-        rows = [(*_cells(entry), *(describe(entry) for describe in filled.values())) for entry in entries]
+        rows = [(*_cells(entry, lost), *(describe(entry) for describe in filled.values())) for entry in entries]
         output.table(("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT", *filled), rows)
     else:
         output.aside(f"No deployment is recorded for {stack}")
 
 
-def time_of(entry: Json) -> str:
-    """When a deployment began, in this machine's zone."""
-    return moment(entry["CreatedAt"]).astimezone().strftime("%Y-%m-%d %H:%M %Z")
+def _make_document(entry: Entry, lost: set[str]) -> Json:
+    lost_images = sorted(lost.intersection(entry.images))
+    fields = {key: entry.json.get(key) for key in _FIELDS}
+    fields |= {"LostImages": lost_images, "Kept": entry.kept and not lost_images, "Allowed": entry.allowed}
+    return {**fields, "Backups": list_finished_backups(entry), "Evidence": entry.evidence}
 
 
-def _mark_lost_images(entry: Json, lost: set[str]) -> Json:
-    lost_images = sorted(lost.intersection(entry["Images"]))
-    return {**entry, "LostImages": lost_images, "Kept": entry["Kept"] and not lost_images}
-
-
-def _make_document(entry: Json) -> Json:
-    fields = {key: entry.get(key) for key in _FIELDS} | {"Allowed": entry.get("Allowed", {})}
-    return {**fields, "Backups": list_finished_backups(entry), "Evidence": entry.get("Evidence") or {}}
-
-
-def _describe_evidence(entry: Json, stack: str) -> str:
-    found = sorted((entry.get("Evidence") or {}).items())
+def _describe_evidence(entry: Entry, stack: str) -> str:
+    found = sorted(entry.evidence.items())
     return ". ".join(f"{name.removeprefix(f'{stack}_')}: {text}" for name, text in found)
 
 
-def _cells(entry: Json) -> tuple[object, ...]:
-    result = entry["Result"] + (f" (rollback to {entry['Restores']})" if entry["Restores"] else "")
-    not_kept = "no: image lost" if entry["LostImages"] else ""
-    return entry["Number"], time_of(entry), entry["User"], entry["Commit"], result, "yes" if entry["Kept"] else not_kept
+def _cells(entry: Entry, lost: set[str]) -> tuple[object, ...]:
+    result = entry.result + (f" (rollback to {entry.restores})" if entry.restores else "")
+    kept = "no: image lost" if lost.intersection(entry.images) else "yes" if entry.kept else ""
+    return entry.number, format_local_time(entry.created_at), entry.user, entry.commit, result, kept
 
 
-def _backups(entry: Json) -> str:
+def _backups(entry: Entry) -> str:
     return ", ".join(f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in list_finished_backups(entry))

@@ -7,23 +7,23 @@ from swarm_client.api.client import Client
 from swarm_client.deploy.scaling import REPLICAS, read_replicas
 from swarm_client.deploy.state import State
 from swarm_client.resources.history import read_deployed_services
+from swarm_client.resources.origins import Entry
 from swarm_client.resources.patch import read, write
-from swarm_client.resources.repositories import has_deployed
 
 
-def as_deployed(client: Client, state: State, entry: Json) -> dict[str, Json]:
+def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, Json]:
     """The entry's services by name. Raises ClientError.
 
     A deployment of some services records the others as `stop` or `scale` has left them. These get the replicas of their
     own last deployment instead. If that is no longer kept, one that was stopped gets its present number.
     """
 
-    def left_out(one: Json, names: list[str]) -> list[str]:
-        return [] if one["Restores"] else [name for name in names if not has_deployed(one, state.to_short_name(name))]
+    def left_out(one: Entry, names: list[str]) -> list[str]:
+        return [] if one.restores else [name for name in names if not one.has_deployed(state.to_short_name(name))]
 
     services = read_deployed_services(client, entry)
     due = left_out(entry, [name for name, it in services.items() if read_replicas(it["Spec"]) is not None])
-    earlier = [it for it in state.history if it["Kept"] and it["Number"] < entry["Number"]]
+    earlier = [it for it in state.history if it.kept and it.number < entry.number]
     while due and earlier:
         before = earlier.pop()
         recorded = read_deployed_services(client, before)

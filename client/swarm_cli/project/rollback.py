@@ -26,6 +26,7 @@ from swarm_client.deploy.rollout.fetching import pull_to_manager
 from swarm_client.deploy.run import await_urls
 from swarm_client.deploy.state import list_folder_images
 from swarm_client.project.plan_text import format_addresses, format_plan
+from swarm_client.resources.origins import Origin
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.registry_logins import parse_registry
 from swarm_client.resources.routes import HOST_LABEL
@@ -34,10 +35,9 @@ from swarm_client.resources.stack_variables import list_variables, read_variable
 from swarm_client.rules.findings import Finding
 
 from .changing import Changing
-from .history import time_of
 from .kept import as_deployed
 from .result import Report, add_json, reported
-from .stack import Stack
+from .stack import Stack, format_local_time
 
 
 def add_commands(commands: Commands) -> None:
@@ -75,7 +75,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     changing = Changing(session, stack, lock=not options.dry_run)
     entry = choose_deployment(changing.state, options.number)
     outcome = report.outcome = changing.outcome
-    report.commit, report.restores = entry["Commit"], entry["Number"]
+    report.commit, report.restores = entry.commit, entry.number
     kept = as_deployed(stack.client, changing.state, entry)
     merged = merges.collect_wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
     files = folder_reading.read_volume_files(stack.client, changing.state, merged)
@@ -85,15 +85,13 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         plan = outcome.plan = plan_rollback(replace(state, contested_names=contested), kept)
     variables = read_variables(stack.client, stack.name)
     review_rollback(plan, variables)
-    data_advice = advise_data_restore(
-        changing.state.history, entry["Number"], changing.state.volumes, kept, state.level
-    )
+    data_advice = advise_data_restore(changing.state.history, entry.number, changing.state.volumes, kept, state.level)
     plan.notes += data_advice
     services = changing.services(not options.no_registry_auth)
     pull = None if options.dry_run else partial(pull_to_manager, services, tell=output.line)
     plan.findings += databases.check_databases(services, changing.state, plan, prefix_service, pull)
-    about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
-    output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
+    about = ", ".join(filter(None, (format_local_time(entry.created_at), entry.user, entry.commit)))
+    output.heading(f"Restoring deployment {entry.number} ({about}) of {stack}")
     output.diff(format_plan(plan))
     plan.findings += new_volumes.check_new_volumes(changing.state, plan, prefix_service)
     plan.findings += hosts_in_use.check_hosts(add_survey(stack.client, state, plan), plan)
@@ -108,7 +106,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         output.line("Nothing was changed.")
         return
     output.confirm("Roll back?", options.yes or not plan.changes)
-    with changing.recorded("succeeded", Commit=entry["Commit"], Restores=entry["Number"]):
+    with changing.recorded("succeeded", Origin(commit=entry.commit, restores=entry.number)):
         changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
     restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
     output.warn(folder_reading.check_merged_files(stack.client, stack.name, restored))
@@ -117,7 +115,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         outcome.urls = await_urls(stack.client, routed, tell=output.line)
     output.warn(f"{it['url']}: {text}" for it in outcome.urls for text in it["problems"])
     changing.confirm_services()
-    output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
+    output.heading(f"Stack {stack.name} runs deployment {entry.number}")
     output.diff(format_addresses(outcome.addresses, outcome.urls, stack.name))
     output.diff(f"  {line}" for line in data_advice)
 

@@ -44,7 +44,7 @@ class Scaling:
     @cached_property
     def deployed(self) -> dict[str, Json]:
         """The specs of the last kept deployment."""
-        kept = [entry for entry in self.state.history if entry["Kept"]]
+        kept = [entry for entry in self.state.history if entry.kept]
         services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
         return {self.state.to_short_name(name): service["Spec"] for name, service in services.items()}
 

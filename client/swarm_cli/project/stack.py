@@ -142,6 +142,10 @@ def moment(text: str) -> datetime:
     return datetime.fromisoformat(text)
 
 
+def format_local_time(text: str) -> str:
+    return f"{moment(text).astimezone():%Y-%m-%d %H:%M %Z}"
+
+
 def age(text: str) -> str:
     """How long ago that was."""
     seconds = max(0, int(time.time() - moment(text).timestamp()))

@@ -5,11 +5,12 @@ import json
 
 import pytest
 
+from swarm_client.api.answers import to_json
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.progress import FAILED, Status, Watch
-from swarm_client.resources.repositories import limit_origin
+from swarm_client.resources.origins import limit_origin
 
 from .test_history import PATH, shop  # noqa: F401
 from .test_ownership import COMMIT, origin, sh
@@ -177,7 +178,7 @@ async def test_the_module_stops_too_but_not_for_a_stack_file(team, module):
         given = {
             "desired": translate_project(load_project(request, Findings())).desired,
             "contents": {},
-            "origin": origin(folder),
+            "origin": to_json(origin(folder)),
         }
         return await module("swarm_stack", name="shop", mode=mode, definition={"x": 1}, wait=False, **given, **more)
 

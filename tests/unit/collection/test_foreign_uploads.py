@@ -6,7 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from swarm_client.api.answers import parse_answer, to_json
 from swarm_client.deploy.checks.machine import DELETE, check_machine
+from swarm_client.resources.origins import Entry
 
 from .test_merged_folders import WEB, World
 from .test_ownership import COMMIT, origin, sh
@@ -27,7 +29,7 @@ def test_only_untracked_files_of_another_machine_need_consent(tmp_path, on_serve
     world = World(tmp_path)
     (world.folder / "compose.yaml").write_text(json.dumps({"services": {"web": WEB}}))
     sh(world.folder, f"echo a > www/logo; echo b > www/photo; git init -q; {COMMIT} first; {on_server}")
-    entry = {**origin(world.folder, "compose.yaml"), "Number": 1, "Result": result, "Kept": False}
+    entry = parse_answer(Entry, {**to_json(origin(world.folder, "compose.yaml")), "Number": 1, "Result": result})
     world.deploy()
     if not is_same_checkout:
         world.folder = shutil.copytree(world.folder, tmp_path / "laptop")

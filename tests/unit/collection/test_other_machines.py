@@ -12,6 +12,7 @@ import swarm_client
 from swarm_agent.model.objects import Config
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.volume.volumes import Volume
+from swarm_client.api.answers import to_json
 from swarm_client.compose.finding import complete_request
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
@@ -217,7 +218,11 @@ async def test_the_module_with_a_key_and_python_stop_too_also_after_a_rollback(s
     project = load_project(
         complete_request(Request([f"{folder}/compose.yaml"], folder, "shop"), folder, [], Findings()), Findings()
     )
-    given = {"desired": translate_project(project).desired, "origin": read_origin(project, []), "socket": key_socket}
+    given = {
+        "desired": translate_project(project).desired,
+        "origin": to_json(read_origin(project, [])),
+        "socket": key_socket,
+    }
     given |= {"name": "shop", "mode": "compose", "definition": {}, "contents": {}, "wait": False}
     assert "PW is not in git" in (await module("swarm_stack", check=True, **given))["msg"]
     assert "failed" not in (result := await module("swarm_stack", allow_local=True, **given)), result

@@ -8,6 +8,7 @@ import pytest
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.volume.volumes import Volume
+from swarm_client.api.answers import to_json
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
@@ -94,7 +95,7 @@ async def test_the_module_refuses_another_repository(upgraded, module, tmp_path)
     async def deployed(name, **more):
         folder = tmp_path / name / "deploy"
         found = translate_project(load_project(Request([str(folder / "compose.yaml")], str(folder), "s"), Findings()))
-        given = {"desired": found.desired, "contents": {}, "origin": origin(folder), "wait": False}
+        given = {"desired": found.desired, "contents": {}, "origin": to_json(origin(folder)), "wait": False}
         return await module("swarm_stack", name="s", mode="compose", definition={"x": 1}, **given, **more)
 
     repository(tmp_path / "a"), repository(tmp_path / "b")
@@ -138,9 +139,9 @@ def test_a_commit_is_clean_only_if_it_has_what_is_deployed(tmp_path, script, unc
     sh(repository(tmp_path, files=files), script)
     names = sorted(path.name for path in tmp_path.glob("deploy/*.yaml"))
     found = origin(tmp_path / "deploy", *names)
-    assert found["Files"] == [*names, "app.env"]
-    assert found["Uncommitted"] == ([uncommitted] if uncommitted else [])
-    assert found["Commit"].endswith("-dirty") == bool(uncommitted)
+    assert found.files == [*names, "app.env"]
+    assert found.uncommitted == ([uncommitted] if uncommitted else [])
+    assert found.commit.endswith("-dirty") == bool(uncommitted)
 
 
 async def test_the_plan_lists_its_files(shop):  # noqa: F811
@@ -229,7 +230,7 @@ def test_an_inline_definition_comes_from_no_repository(tmp_path):
         Request([{"services": {"web": {"image": "web"}}}], str(repository(tmp_path)), "s"), Findings()
     )
     found = read_origin(project, [])
-    assert not found["Commit"] and not repositories.is_known(found.get("Source", {}))
+    assert not found.commit and not repositories.is_known(found.source)
 
 
 async def test_a_stack_file_of_another_repository_gets_a_warning(shop, module, tmp_path, monkeypatch):  # noqa: F811
@@ -241,7 +242,7 @@ async def test_a_stack_file_of_another_repository_gets_a_warning(shop, module, t
     found = translate_project(
         load_project(Request([str(folder / "compose.yaml")], str(folder), "deploy", stack_file=True), Findings())
     )
-    given = {"desired": found.desired, "contents": {}, "origin": origin(folder), "wait": False}
+    given = {"desired": found.desired, "contents": {}, "origin": to_json(origin(folder)), "wait": False}
     result = await module("swarm_stack", name="deploy", definition={"x": 1}, **given)
     assert result["changed"] and "stack deploy was deployed from" in str(result["warnings"])
     await shop("deploy", code=1)  # the stack still remembers the first repository
@@ -274,7 +275,7 @@ async def test_a_take_over_from_outside_of_git_says_that_the_check_ends(shop, tm
 
 
 async def test_a_stack_without_a_source_warns_about_an_unknown_commit(shop, tmp_path, monkeypatch):  # noqa: F811
-    commit = origin(repository(tmp_path / "a") / "deploy")["Commit"]
+    commit = origin(repository(tmp_path / "a") / "deploy").commit
     entry = Deployment(id="d", stack="deploy", number=1, commit=commit, result=DeploymentResult.SUCCEEDED)
     await shop.door.store.update(lambda tx: tx.create(entry))
     monkeypatch.chdir(tmp_path / "a/deploy")

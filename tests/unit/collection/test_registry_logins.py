@@ -10,7 +10,7 @@ import pytest
 from swarm_agent.model.objects import Service
 from swarm_client.api import client
 from swarm_client.resources import registry_logins
-from swarm_client.resources.registry_logins import Login, Logins, encode_login, parse_registry
+from swarm_client.resources.registry_logins import Login, LoginOptions, Logins, encode_login, parse_registry
 from swarm_client.transport.connection import Connection
 from tests.unit.collection.test_history import shop  # noqa: F401
 
@@ -133,10 +133,10 @@ def test_the_login_comes_from_options_then_this_machine_then_the_controller(dock
     (docker_folder / "config.json").write_text(json.dumps({"auths": auths}))
     far = [encode_login(Login(name, "far", LOGIN["password"])) for name in ("docker.io", "two.test")]
     params = {"registry_auth": [{**LOGIN, "registry": "one.test"}], "controller_logins": far}
-    logins = Logins({**params, "with_registry_auth": True}, [])
+    logins = Logins(LoginOptions.from_params({**params, "with_registry_auth": True}), [])
     users = [decoded(logins.find_header(image))["username"] for image in ("one.test/a", "nginx", "two.test/a")]
     assert users == ["deploy", "local", "far"] and decoded(logins.find_header("nginx"))["password"] == "a:b"
-    assert Logins(params, []).find_header("nginx") == ""
+    assert Logins(LoginOptions.from_params(params), []).find_header("nginx") == ""
 
 
 def test_credential_helpers(docker_folder, monkeypatch):

@@ -37,7 +37,7 @@ def change(short, image, replicas=1):
 
 
 async def announced(door, changes, needs):
-    services = Services(Client(str(door.path)), False, {}, [])
+    services = Services(Client(str(door.path)))
     await asyncio.to_thread(fetching.announce_images, services, Plan(changes, needs={"job": {}, "web": needs}))
     return {needed.image: hosts for needed, hosts in door.node.manager().images.items()}
 

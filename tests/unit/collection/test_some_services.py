@@ -11,7 +11,7 @@ from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.desired import Desired
 from swarm_client.deploy.plan.selection import select_services
-from swarm_client.resources import repositories
+from swarm_client.resources.origins import Origin, limit_origin
 
 from .test_history import shop  # noqa: F401
 
@@ -51,8 +51,8 @@ async def test_a_whole_deployment_after_a_partial_one_is_recorded_even_without_c
 
 
 def test_a_partial_deployment_still_counts_as_its_commit():
-    entry = repositories.limit_origin({"Commit": "abc-dirty"}, ["web", "db"])
-    assert entry["Commit"] == "abc-dirty (only web, db)" and repositories.read_commit(entry) == "abc"
+    entry = limit_origin(Origin(commit="abc-dirty"), ["web", "db"])
+    assert entry.commit == "abc-dirty (only web, db)" and entry.commit_id == "abc"
 
 
 async def test_a_dependency_changes_only_if_it_is_named(cli):

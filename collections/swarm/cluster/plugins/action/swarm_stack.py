@@ -16,6 +16,7 @@ import tempfile
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import BUILD_LINES
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import to_json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.finding import (
     add_stored_variables,
@@ -269,7 +270,7 @@ class ActionModule(Declaring):
             for warning in findings.warnings:
                 self._display.warning(warning)
         self._builds = found.builds
-        origin = read_origin(project, found.builds.values())
+        origin = to_json(read_origin(project, found.builds.values()))
         if request.stack_file:
             del origin["Files"], origin["Uncommitted"]
         return {"desired": found.desired, "contents": found.contents, "origin": origin}

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse_answer
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli_version import pin_api_version
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
@@ -47,7 +47,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     shown_content,
     shown_stored,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.origins import Origin
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import LoginOptions
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     VariablesChanged,
     decode_option,
@@ -133,13 +135,13 @@ class Stack(Declaration):
         self._options = assemble_options(
             params,
             self._desired,
-            params["origin"] or {},
+            parse_answer(Origin, params["origin"] or {}),
             builder=params["builder"] or "",
             prune=params["prune"] or self._is_absent,
             versioned=params["versioned"] or not stack_file,
             local_platform=lambda: params["controller_platform"] or "",
             lenient=self.check,
-            logins=params,
+            logins=LoginOptions.from_params(params),
         )
         self._deployment = Deployment(self.client, self._desired, self._options, self._consent)
 
@@ -191,7 +193,7 @@ class Stack(Declaration):
             entry["evidence"] = status.evidence
         return {
             "services": services,
-            "files": (self.params["origin"] or {}).get("Files", []),
+            "files": list(self._options.origin.files),
             "addresses": outcome.addresses,
             "urls": outcome.urls,
             "backups": [

@@ -68,7 +68,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import variable_history
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import list_variables
 
-KEYS = {"stack": "Stack", "name": "Name", "updated_at": "UpdatedAt", "user": "User", "files": "Files"}
+KEYS = ("stack", "name", "updated_at", "user", "files")
 
 
 def main() -> None:
@@ -89,9 +89,7 @@ def main() -> None:
             result["history"] = [it.summarize() for it in records]
     except ClientError as error:
         module.fail_json(msg=str(error))
-    module.exit_json(
-        changed=False, variables=[{key: it[field] for key, field in KEYS.items()} for it in found], **result
-    )
+    module.exit_json(changed=False, variables=[{key: getattr(it, key) for key in KEYS} for it in found], **result)
 
 
 if __name__ == "__main__":

@@ -151,7 +151,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
+    REGISTRY_SPEC,
+    LoginOptions,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import Services
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volume_changes import (
     adopt_volume,
@@ -167,7 +170,7 @@ class Import(Declaration):
     def __init__(self, module):
         super().__init__(module)
         self.export = module.params["export"]
-        self.services = Services(self.client, self.check, self.params, self.warnings)
+        self.services = Services(self.client, self.check, LoginOptions.from_params(self.params), self.warnings)
         self.skipped = []
         self.conflicts = []
         self.findings = []

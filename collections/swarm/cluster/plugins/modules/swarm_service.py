@@ -159,7 +159,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import jobs
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
+    REGISTRY_SPEC,
+    LoginOptions,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import (
     RESOLVE,
     Services,
@@ -179,7 +182,7 @@ class Service(Declaration):
     def __init__(self, module):
         super().__init__(module)
         self.name = module.params["name"]
-        self.services = Services(self.client, self.check, self.params, self.warnings)
+        self.services = Services(self.client, self.check, LoginOptions.from_params(self.params), self.warnings)
         self.verdict = None
         self.job_run = None
 

@@ -32,3 +32,12 @@ def _convert_value(hint: Any, value: Any) -> Any:
     if typing.get_origin(hint) is tuple:
         return tuple(_convert_value(typing.get_args(hint)[0], item) for item in value)
     return parse_answer(hint, value) if isinstance(hint, type) and dataclasses.is_dataclass(hint) else value
+
+
+def to_json(value: Any) -> Json:
+    """Return the JSON object that `parse_answer` turns into this dataclass."""
+
+    def build_object(fields: list[tuple[str, Any]]) -> Json:
+        return {name.title().replace("_", ""): list(it) if isinstance(it, tuple) else it for name, it in fields}
+
+    return dataclasses.asdict(value, dict_factory=build_object)

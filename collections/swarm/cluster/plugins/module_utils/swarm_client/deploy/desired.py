@@ -7,7 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NotRequired, TypedDict
 
 from ..api.answers import Json
-from ..resources.repositories import limit_origin
+from ..resources.origins import Origin, limit_origin
+from ..resources.registry_logins import LoginOptions
 
 STARTED = "running"
 """The condition of a plain `depends_on`."""
@@ -211,11 +212,11 @@ class Options:
     lenient: bool = False
     keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
     keep_project: Sequence[str] = ()
-    origin: Json = field(default_factory=dict)  # from swarm_client/project/origin.py
-    logins: Json = field(default_factory=dict, repr=False)  # as registry_logins.Logins reads them
+    origin: Origin = field(default_factory=Origin)
+    logins: LoginOptions = field(default_factory=LoginOptions)
 
 
-def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Json, **own: Any) -> Options:
+def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin, **own: Any) -> Options:
     """Return the options of the command, the module or the Python API. `own` are fields that only one of them sets."""
     pull = bool(given.get("pull"))
     options = Options(
@@ -228,6 +229,6 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Json, *
         keep_task=given.get("keep_task", ()),
         keep_project=given.get("keep_project", ()),
         origin=limit_origin(origin, desired.named),
-        logins={"with_registry_auth": not given.get("no_registry_auth")},
+        logins=LoginOptions(use_docker=not given.get("no_registry_auth")),
     )
     return replace(options, **own)

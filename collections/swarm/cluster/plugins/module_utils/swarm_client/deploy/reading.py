@@ -151,7 +151,7 @@ def _add_builder(access: Access, desired: Desired, state: State, options: Option
 
 def add_departed_services(access: Access, state: State) -> State:
     """Return the state with the services that have gone since the last kept deployment."""
-    kept = [it for it in state.history if it["Kept"]]
+    kept = [it for it in state.history if it.kept]
     former = history.read_deployed_services(access.client, kept[-1]) if kept else {}
     return replace(state, departed={name: former[name] for name in sorted(former.keys() - state.services.keys())})
 

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from ..api.answers import Json
 from ..api.errors import ClientError
 from ..resources import blobs, patch, volumes
+from ..resources.origins import Entry
 from ..resources.patch import labels_of, read, write
 from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import IMAGE, force
@@ -45,25 +46,25 @@ from .traffic import public_ports, route_moves
 _CONSTRAINTS, _FORCED = "TaskTemplate.Placement.Constraints", "TaskTemplate.ForceUpdate"
 
 
-def choose_deployment(state: State, number: int | None) -> Json:
+def choose_deployment(state: State, number: int | None) -> Entry:
     """Return the history entry to restore. Raises ClientError.
 
     The default is the last good deployment after a failure, and otherwise the one before it. After a rollback it is an
     earlier one, and not the deployment that was just undone."""
-    entries, kept = {it["Number"]: it for it in state.history}, [it for it in state.history if it["Kept"]]
-    choices = f"the cluster keeps {', '.join(str(it['Number']) for it in kept) or 'none'}; see `swarm history`"
+    entries, kept = {it.number: it for it in state.history}, [it for it in state.history if it.kept]
+    choices = f"the cluster keeps {', '.join(str(it.number) for it in kept) or 'none'}; see `swarm history`"
     if number is not None:
-        if not entries.get(number, {}).get("Kept"):
+        if not entries.get(number, Entry()).kept:
             raise ClientError(f"deployment {number} of {state.stack} cannot be restored: {choices}")
         return entries[number]
 
-    def find_version(entry: Json) -> int:
-        restored = entry["Restores"] if 0 < entry["Restores"] < entry["Number"] else 0
-        return find_version(entries[restored]) if restored in entries else int(restored or entry["Number"])
+    def find_version(entry: Entry) -> int:
+        restored = entry.restores if 0 < entry.restores < entry.number else 0
+        return find_version(entries[restored]) if restored in entries else restored or entry.number
 
     if kept and kept[-1] is state.history[-1] and state.services:
         present = find_version(kept[-1])
-        kept = [it for it in kept if it["Number"] < present]
+        kept = [it for it in kept if it.number < present]
     if not kept:
         raise ClientError(f"stack {state.stack} has no earlier deployment to restore: {choices}")
     return kept[-1]

@@ -20,6 +20,7 @@ from ..api.polling import poll
 from ..api.reading import Access
 from ..api.waits import Tell, explain_wait, tell_nobody
 from ..resources import history, logs, repositories, volumes
+from ..resources.origins import Lineage, Origin
 from ..resources.routes import HOST_LABEL, read_routes
 from ..resources.service import Services
 from ..resources.stack_variables import VariablesChanged, digest_variables, read_variables
@@ -143,7 +144,7 @@ class Deployment:
 
     def _plan_and_pull(self, frontend: Frontend, tell: Tell) -> tuple[State, Plan]:
         state, plan = self._make_checked_plan()
-        self.outcome.is_first = not any(entry["Result"] in ("succeeded", "submitted") for entry in state.history)
+        self.outcome.is_first = not any(entry.result in ("succeeded", "submitted") for entry in state.history)
         frontend.show_plan(plan)
         if pulled := NewImages(self._services, self._desired, state, plan).pull(tell):
             self._images.report_builds(Pulled=pulled)
@@ -238,16 +239,16 @@ class Deployment:
                 f"deploy again."
             )
 
-    def _prepare_record(self, state: State, plan: Plan) -> tuple[Json, bool]:
+    def _prepare_record(self, state: State, plan: Plan) -> tuple[Origin, bool]:
         """Return the origin for the history, and whether to record it even if nothing changes."""
         origin, known = self._options.origin, repositories.read_last_source(state.history)
         if self._desired.stack_file:  # it may come from another repository
-            return {**origin, "Source": known, "Lineage": None}, False
+            return replace(origin, source=known, lineage=Lineage()), False
         source = repositories.choose_next_source(origin, state.history)
         is_news = source != known or ancestry.is_new_commit(origin, state)
         inputs, has_new_inputs = machine.record_inputs(self._desired, state, origin, plan)
         is_news = has_new_inputs or (is_news and state.level >= repositories.LEVEL)
-        return {**origin, "Source": source, "Inputs": inputs}, is_news
+        return replace(origin, source=source, inputs=inputs), is_news
 
     def _submit_changes(self, plan: Plan, lock: Lock) -> None:
         """Send all changes at once. A stack file's tasks may fail until their dependencies run, up to the timeout."""

@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass, field
 
 from ..api.answers import Json
+from ..resources.origins import Entry
 from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey
@@ -92,7 +93,7 @@ class State:
     image_hosts: dict[str, list[Json]] = field(default_factory=dict)  # by reference: the hosts' answers so far
     volume_files: dict[str, VolumeFiles] = field(default_factory=dict)  # by volume
     written: dict[str, list[str]] = field(default_factory=dict)  # by task: some files that only its content has
-    history: list[Json] = field(default_factory=list)
+    history: list[Entry] = field(default_factory=list)
     departed: dict[str, Json] = field(default_factory=dict)  # services of the last kept deployment that are gone
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
     survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9

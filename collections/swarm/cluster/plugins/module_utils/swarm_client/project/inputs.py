@@ -8,7 +8,6 @@ import os
 from collections.abc import Callable
 from functools import cache
 
-from ..api.answers import Json
 from ..compose.project import Project
 from ..compose.uses import Uses, find_source
 from ..deploy.rollout.lock import identify_user
@@ -26,7 +25,7 @@ def identify_checkout(folder: str) -> str:
     return hashlib.sha256(os.fsencode(f"{identify_user()}:{os.path.realpath(folder)}")).hexdigest()[:12]
 
 
-def describe_inputs(project: Project, is_tracked: Callable[[str], bool] | None) -> Json:
+def describe_inputs(project: Project, is_tracked: Callable[[str], bool] | None) -> inputs.Inputs:
     """Return the inputs. Outside of git, `is_tracked` is None: there, env files and override files belong to the
     checkout, and all other files to the project."""
     request = project.request
@@ -47,9 +46,9 @@ def describe_inputs(project: Project, is_tracked: Callable[[str], bool] | None) 
         if size <= MOST_BYTES and name.isprintable():
             sources[name] = resolve_source(source)
     named = {os.path.relpath(path, request.folder): resolve_source(path) for path in files}
-    return {
-        "Checkouts": [identify_checkout(request.folder)],
-        "ChosenBy": inputs.PROJECT if chooser == inputs.NOWHERE else resolve_source(chooser),
-        "Files": {path: source for path, source in named.items() if path.isprintable()},
-        "Sources": sources,
-    }
+    return inputs.Inputs(
+        checkouts=(identify_checkout(request.folder),),
+        chosen_by=inputs.PROJECT if chooser == inputs.NOWHERE else resolve_source(chooser),
+        files={path: source for path, source in named.items() if path.isprintable()},
+        sources=sources,
+    )

@@ -7,16 +7,17 @@ import os
 import re
 import subprocess
 from collections.abc import Iterable
+from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
 
-from ..api.answers import Json
 from ..compose.build_context import Context
 from ..compose.builds import Build
 from ..compose.content import Content, MergedFiles
 from ..compose.project import Project
 from ..deploy.rollout.lock import identify_user
 from ..resources.inputs import CHECKOUT, PROJECT, is_env_name, name_folder
+from ..resources.origins import Lineage, Origin, Source
 from ..resources.repositories import normalize_remote
 from .inputs import describe_inputs
 
@@ -29,27 +30,23 @@ _BATCH = 200  # paths in one command line
 _DIGITS = 12  # of a commit
 
 
-def read_origin(project: Project, builds: Iterable[Build]) -> Json:
+def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
     """Return the project's origin for the history and the plan.
 
     Call it after the translation, which reads the mounted files. The commit ends in -dirty if anything that is deployed
     differs from it. Env files and secrets do not belong into git, so they may be ignored or elsewhere. Ignored files
-    in a build context or in a folder's image do not count either.
-
-    `Files` lists the compose files and env files for the plan, and `Uncommitted` what makes the commit dirty.
-    `Committed` lists the files that were read and are as in the commit.
-    `Nearby` lists the files that another deployment may have used as compose files.
-    `Converted` lists the deployed files that have other line ends than in git."""
+    in a build context or in a folder's image do not count either."""
     folder = project.request.folder
     has_files = any(isinstance(source, str) for source in project.request.sources)
-    origin = read_checkout(folder) if has_files else {}  # an inline definition has only the shell's folder
+    origin = read_checkout(folder) if has_files else Origin()  # an inline definition has only the shell's folder
     files = [_format_path(path, folder) for path in (*project.compose_files, *project.env_files)]
-    tree = _WorkTree(folder) if origin.get("Ancestors") else None
+    origin = replace(origin, user=identify_user(), files=files)
+    tree = _WorkTree(folder) if origin.ancestors else None
     if not project.request.stack_file:
-        origin["Inputs"] = describe_inputs(project, tree.is_tracked if tree else None)
-        origin["Nearby"] = _list_yaml_files(folder, tree.tracked if tree else [])
+        inputs = describe_inputs(project, tree.is_tracked if tree else None)
+        origin = replace(origin, inputs=inputs, nearby=_list_yaml_files(folder, tree.tracked if tree else []))
     if tree is None:
-        return {**origin, "User": identify_user(), "Commit": "", "Files": files, "Uncommitted": []}
+        return origin
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
     settings = {*project.env_files, *secrets, *filter(is_env_name, project.request.opened)}
     contexts = [build.context for build in builds if build.context]
@@ -63,19 +60,16 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Json:
             uncommitted.append(context.folder)
         if isinstance(context, MergedFiles):
             name = name_folder(_format_path(context.folder, folder))
-            origin["Inputs"]["Sources"][name] = CHECKOUT if tree.has_untracked_files(context.folder) else PROJECT
+            origin.inputs.sources[name] = CHECKOUT if tree.has_untracked_files(context.folder) else PROJECT
     committed = [it for it in dict.fromkeys(project.request.opened) if it not in uncommitted and tree.is_tracked(it)]
     is_dirty = uncommitted or tree.has_changed(folder)
-    return {
-        **origin,
-        **_read_related_commits(folder, origin),
-        "User": identify_user(),
-        "Commit": origin["Ancestors"][0] + ("-dirty" if is_dirty else ""),
-        "Files": files,
-        "Uncommitted": [_format_path(path, folder) for path in dict.fromkeys(uncommitted)],
-        "Committed": [_format_path(path, folder) for path in committed],
-        "Converted": _find_converted(project, contexts, tree),
-    }
+    return replace(
+        _add_related_commits(folder, origin),
+        commit=origin.ancestors[0] + ("-dirty" if is_dirty else ""),
+        uncommitted=[_format_path(path, folder) for path in dict.fromkeys(uncommitted)],
+        committed=[_format_path(path, folder) for path in committed],
+        converted=_find_converted(project, contexts, tree),
+    )
 
 
 def _find_converted(project: Project, contexts: list[Context | Content], tree: _WorkTree) -> list[str]:
@@ -102,13 +96,10 @@ def _format_path(path: str, folder: str) -> str:
     return path if path.startswith(("/dev/fd/", "/dev/stdin")) else os.path.relpath(path, folder)
 
 
-def read_checkout(folder: str) -> Json:
-    """Return a folder's `Source` (resources/repositories.py), all its `Remotes`, and its last commits as `Ancestors`.
-
-    `Time` is that of the last commit, and `IsFull` is false for a shallow clone. `GitError` says why git cannot read a
-    repository that is there."""
+def read_checkout(folder: str) -> Origin:
+    """Return a folder's repository and its last commits."""
     if not _is_below(folder, ".git", "HEAD") and not all(map(os.environ.get, _PLACES)):  # git would find nothing
-        return {"Source": {"Remote": "", "Roots": [], "Path": ""}, "Remotes": [], "Ancestors": [], "GitError": ""}
+        return Origin(source=Source())
     ancestors = _list_commits(folder, "--date-order", "HEAD")
     parents, time = _read_head(folder)
     ancestors += [parent for parent in parents if parent not in ancestors]
@@ -117,45 +108,42 @@ def read_checkout(folder: str) -> Json:
         folder, "rev-parse", "--is-shallow-repository", "--show-prefix"
     ).partition("\n")
     path = prefix.rstrip("/")
-    source = {"Remote": next(iter(remotes), ""), "Roots": roots, "Path": path.encode(errors="replace").decode()}
-    place = {"Source": source, "Remotes": remotes, "Ancestors": ancestors, "Time": time, "IsFull": shallow == "false"}
-    return place if ancestors else {**place, "GitError": _explain_git_error(folder)}
+    source = Source(next(iter(remotes), ""), tuple(roots), path.encode(errors="replace").decode())
+    origin = Origin(source=source, remotes=remotes, ancestors=ancestors, is_full=shallow == "false")
+    if not ancestors:
+        return replace(origin, git_error=_explain_git_error(folder))
+    return replace(origin, lineage=Lineage(tuple(ancestors[1 : MOST_RECORDED + 1]), time))
 
 
-def _read_related_commits(folder: str, place: Json) -> Json:
-    """Return the commit's `Lineage`, its `Descendants`, and `Others` that are known to be none. `Rewritten` are the
-    commits that this clone's branch has had and dropped, as a rebase does. deploy/checks/ancestry.py reads them."""
-    ancestors = place["Ancestors"]
+def _add_related_commits(folder: str, origin: Origin) -> Origin:
+    """Return the origin with the branch and the commits that deploy/checks/ancestry.py reads."""
+    ancestors = origin.ancestors
     branch = _read_git_output(folder, "symbolic-ref", "--short", "HEAD")
     if not branch and os.environ.get("CI_COMMIT_SHA", "").startswith(ancestors[0]):  # GitLab checks out no branch
         branch = os.environ.get("CI_COMMIT_BRANCH", "")
-    lineage = {
-        "Ancestors": ancestors[1 : MOST_RECORDED + 1],
-        "Time": place["Time"],
-        "Branch": branch.encode(errors="replace").decode(),
-    }
+    lineage = replace(origin.lineage, branch=branch.encode(errors="replace").decode())
     beyond = _list_commits(folder, "--all", "^HEAD")
     descendants = _list_commits(folder, "--ancestry-path", "--all", "^HEAD") if beyond else []
     others = [it for it in beyond if it not in descendants] if len(descendants) < MOST_ANCESTORS else []
-    if not place["IsFull"]:
+    if not origin.is_full:
         others = []
     former = _list_commits(folder, "--walk-reflogs", f"refs/heads/{branch}") if branch else []
     tips = [it for it in dict.fromkeys(former) if it not in ancestors][:_BATCH]
     rewritten = _list_commits(folder, *tips, "^HEAD") if tips else []
-    found = {"Lineage": lineage, "Descendants": descendants, "Others": others, "Rewritten": rewritten}
-    return found | _measure_past(folder, ancestors, place["IsFull"])
+    origin = replace(origin, lineage=lineage, descendants=descendants, others=others, rewritten=rewritten)
+    return _measure_past(folder, origin)
 
 
-def _measure_past(folder: str, ancestors: list[str], is_full: bool) -> Json:
-    """Say how much of the past the ancestors cover: for a full clone all that is newer than the time `CompleteSince`,
-    and for a shallow one the commits whose `Parents` it knows."""
-    if is_full:
+def _measure_past(folder: str, origin: Origin) -> Origin:
+    """Return the origin with how much of the past its ancestors cover."""
+    ancestors = origin.ancestors
+    if origin.is_full:
         if len(ancestors) < MOST_ANCESTORS:
-            return {"CompleteSince": 0}
+            return replace(origin, complete_since=0)
         oldest = _read_git_output(
             folder, "rev-list", "--timestamp", "--max-count=1", ancestors[MOST_ANCESTORS - 1], "--"
         )
-        return {"CompleteSince": int(oldest.split()[0])} if oldest else {}
+        return replace(origin, complete_since=int(oldest.split()[0])) if oldest else origin
     parents = {ancestors[0]: _read_head(folder)[0]}
     for line in _read_git_output(
         folder, "rev-list", "--parents", f"--max-count={MOST_RECORDED}", "HEAD", "--"
@@ -163,7 +151,7 @@ def _measure_past(folder: str, ancestors: list[str], is_full: bool) -> Json:
         commit, *known = (word[:_DIGITS] for word in line.split())
         if known:
             parents[commit] = known
-    return {"Parents": parents}
+    return replace(origin, parents=parents)
 
 
 def _list_commits(folder: str, *selection: str) -> list[str]:

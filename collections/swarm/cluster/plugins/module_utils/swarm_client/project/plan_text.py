@@ -25,6 +25,7 @@ from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import COMPOSE_LABEL
 from ..deploy.plan.restarts import Restart, needs_double_room, predict_restart, starts_or_stops
 from ..deploy.progress import CRON_LABEL
+from ..resources.origins import Origin
 from ..resources.patch import labels_of
 from ..resources.service_values import mode_of
 from ..rules.label_rules import Place
@@ -49,13 +50,13 @@ _MOST_FILES = 10
 _URL_NOTES = {"pending": " (not ready yet; see swarm route ls)", "failing": " (DOES NOT WORK; see the warning)"}
 
 
-def format_origin(origin: Json) -> list[str]:
+def format_origin(origin: Origin) -> list[str]:
     """Say which files the plan has read, and which commit they are."""
-    lines = [f"  files: {', '.join(origin['Files'])}"]
-    if origin["Commit"]:
-        uncommitted = origin["Uncommitted"]
+    lines = [f"  files: {', '.join(origin.files)}"]
+    if origin.commit:
+        uncommitted = origin.uncommitted
         names = ", ".join(uncommitted[:_MOST_FILES]) + (", …" if len(uncommitted) > _MOST_FILES else "")
-        lines.append(f"  commit: {origin['Commit']}" + (f" (not as committed: {names})" if names else ""))
+        lines.append(f"  commit: {origin.commit}" + (f" (not as committed: {names})" if names else ""))
     return lines
 
 

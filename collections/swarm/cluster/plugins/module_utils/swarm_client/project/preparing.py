@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable
 from functools import partial
 
-from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..compose.finding import Recall
@@ -19,6 +18,7 @@ from ..deploy.desired import Desired
 from ..deploy.reading import recall_folders
 from ..deploy.state import make_stack_filter
 from ..resources.history import read_history
+from ..resources.origins import Origin
 from ..resources.stack_variables import list_variables, read_variables
 from ..resources.volumes import read_feature_level
 from .building import Building
@@ -61,7 +61,7 @@ def _warn_of_other_stacks(client: Client, stack: str, unset: set[str]) -> list[s
     """Return a warning if other stacks store the missing variables.
 
     The folder may have another name here, or the stack's name may come from a `.env` that this machine lacks."""
-    others = ", ".join(dict.fromkeys(it["Stack"] for it in list_variables(client) if it["Name"] in unset))
+    others = ", ".join(dict.fromkeys(it.stack for it in list_variables(client) if it.name in unset))
     text = (
         f"stack {stack} has no stored variables, but some that it lacks are stored for {others}. If you mean that "
         f"stack, name it with --project-name. To copy them, use `swarm env import --from STACK`."
@@ -69,7 +69,7 @@ def _warn_of_other_stacks(client: Client, stack: str, unset: set[str]) -> list[s
     return [text] if others else []
 
 
-def prepare_project(client: Client, project: Project, building: Building) -> tuple[Desired, Json]:
+def prepare_project(client: Client, project: Project, building: Building) -> tuple[Desired, Origin]:
     """Return what the project asks for, and its origin in git."""
     found = translate_project(project, partial(recall_folders, client, project.name))
     _check_linked_name(client, project)

@@ -5,25 +5,25 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 
-from ..api.answers import Json
+from ..api.answers import Json, parse_answer, to_json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.failover import write_once
 from . import volumes
+from .origins import Entry, Origin, Revision
 
 PATH = "/swarm-agent/v1/deployments"
 LEVEL = 4
-_RECORDED = ("User", "Commit", "Restores", "Source", "Lineage", "Inputs")
 
 
-def read_history(client: Client, stack: str, level: int) -> list[Json]:
+def read_history(client: Client, stack: str, level: int) -> list[Entry]:
     """Return a stack's deployments, oldest first."""
-    return list(client.get(PATH, stack=stack)) if level >= LEVEL else []
+    return [parse_answer(Entry, it) for it in client.get(PATH, stack=stack)] if level >= LEVEL else []
 
 
-def read_deployed_services(client: Client, entry: Json) -> dict[str, Json]:
+def read_deployed_services(client: Client, entry: Entry) -> dict[str, Json]:
     """Return the services of a kept deployment, by name."""
-    return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry['ID']}/services")}
+    return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry.id}/services")}
 
 
 def delete_history(client: Client, stack: str) -> None:
@@ -34,48 +34,50 @@ def delete_history(client: Client, stack: str) -> None:
 def read_kept_image_ids(client: Client, stack: str) -> set[str]:
     """Return the images that a rollback may need."""
     entries = read_history(client, stack, volumes.read_feature_level(client))
-    return {image.partition("@")[2] for entry in entries for image in entry["Images"]} - {""}
+    return {image.partition("@")[2] for entry in entries for image in entry.images} - {""}
 
 
 class Recorder:
     """Records one deployment. `origin` has the initial fields of its entry. An error only adds a warning."""
 
     def __init__(
-        self, client: Client, stack: str, origin: Json, warnings: list[str], earlier: Sequence[Json] = ()
+        self, client: Client, stack: str, origin: Origin, warnings: list[str], earlier: Sequence[Entry] = ()
     ) -> None:
         self._client, self._stack, self._origin, self._warnings = client, stack, origin, warnings
-        self._entry: Json | None = None
+        self._entry: Entry | None = None
         self.allowed: dict[str, str] = {}  # the waived findings; a plan after the builds may add some
-        self._earlier = {entry["ID"] for entry in earlier}
+        self._earlier = {entry.id for entry in earlier}
 
     def begin(self) -> None:
         """Create the history entry if it is missing. Call this before each change; a run without changes gets none."""
         if self._entry is None:
-            self._entry = {}
+            self._entry = Entry()
             with self._warn_on_error():
                 if volumes.read_feature_level(self._client) >= LEVEL:
-                    known = {key: self._origin[key] for key in _RECORDED if self._origin.get(key)}
+                    ours, unknown = to_json(self._origin), to_json(Revision())
+                    known = {key: ours[key] for key in unknown if ours[key] != unknown[key]}
+                    request = {**known, "Stack": self._stack, "Allowed": self.allowed}
                     self._entry = write_once(
-                        lambda: self._client.post(PATH, {**known, "Stack": self._stack, "Allowed": self.allowed}),
+                        lambda: parse_answer(Entry, self._client.post(PATH, request)),
                         lambda: self._find_own_entry("running"),
                     )
 
-    def _find_own_entry(self, result: str) -> Json | None:
+    def _find_own_entry(self, result: str) -> Entry | None:
         """Return this deployment's entry if it has this result. Under the lock, only the agent adds another entry,
         for a stack without a history, and that has no user."""
-        new = [entry for entry in self._client.get(PATH, stack=self._stack) if entry["ID"] not in self._earlier]
-        return next((entry for entry in new[-1:] if entry["User"] and entry["Result"] == result), None)
+        new = [entry for entry in read_history(self._client, self._stack, LEVEL) if entry.id not in self._earlier]
+        return next((entry for entry in new[-1:] if entry.user and entry.result == result), None)
 
-    def resume(self, entries: list[Json]) -> None:
+    def resume(self, entries: list[Entry]) -> None:
         """Begin an entry if the last deployment failed or was interrupted, even if this run changes nothing."""
-        if entries and not entries[-1]["Kept"]:
+        if entries and not entries[-1].kept:
             self.begin()
 
     def note_backup(self, volume: str, job: str, before: str) -> None:
         """Record a running or finished backup in the history entry."""
         try:
-            if self._entry:
-                path = f"{PATH}/{self._entry['ID']}/backups"
+            if self._entry and self._entry.id:
+                path = f"{PATH}/{self._entry.id}/backups"
                 write_once(lambda: self._client.post(path, {"Volume": volume, "Job": job, "Before": before}))
         except ClientError as error:
             self._warnings.append(f"the history may lack the backup of {volume}, which can then expire: {error.reason}")
@@ -91,9 +93,9 @@ class Recorder:
             result = "failed"
             raise
         finally:
-            if self._entry:
+            if self._entry and self._entry.id:
                 with self._warn_on_error():
-                    path = f"{PATH}/{self._entry['ID']}/end"
+                    path = f"{PATH}/{self._entry.id}/end"
                     ending = {"Result": result, "Allowed": self.allowed}
                     write_once(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
 

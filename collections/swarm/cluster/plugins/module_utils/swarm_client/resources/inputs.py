@@ -1,11 +1,5 @@
 """The *inputs* of a deployment: where its files and variables came from. They hold names, and never a value.
 
-    Checkouts   the checkouts whose own files are known to agree with the deployment; the last one has made it
-    ChosenBy    the source that has named the compose files
-    Files       the source of each compose file
-    Sources     the source of each input that a service uses, by the names that the functions below give,
-                and of each "secret NAME" and "config NAME"
-
 project/inputs.py finds them, the history keeps them, and deploy/checks/differences.py compares them.
 """
 
@@ -13,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+from dataclasses import dataclass, field
 
 LEVEL = 6
 
@@ -27,6 +22,20 @@ PIPELINE = "pipeline"  # the checkout of all pipelines
 
 _IN = " in "
 _ENV_NAME = re.compile(r"\.env([._-].*)?|.*\.env")
+
+
+@dataclass(frozen=True)
+class Inputs:
+    """`sources` has each input that a service uses, by the names that the functions below give, and each "secret NAME"
+    and "config NAME". The value is false for a stack file, and in an entry of an older release."""
+
+    checkouts: tuple[str, ...] = ()  # their own files are known to agree with the deployment; the last one has made it
+    chosen_by: str = ""  # the source that has named the compose files
+    files: dict[str, str] = field(default_factory=dict)  # the source of each compose file
+    sources: dict[str, str] = field(default_factory=dict)
+
+    def __bool__(self) -> bool:
+        return bool(self.chosen_by)
 
 
 def is_env_name(path: str) -> bool:

@@ -51,6 +51,21 @@ class Login:
     identity_token: str | None = field(default=None, repr=False)
 
 
+@dataclass(frozen=True)
+class LoginOptions:
+    """Which credentials a run may use."""
+
+    declared: tuple[Login, ...] = ()
+    use_docker: bool = False
+    controller_headers: tuple[str, ...] = field(default=(), repr=False)
+
+    @classmethod
+    def from_params(cls, params: Mapping[str, Any]) -> LoginOptions:
+        """Read a module's options of REGISTRY_SPEC."""
+        declared = tuple(Login(**login) for login in params.get("registry_auth") or ())
+        return cls(declared, bool(params.get("with_registry_auth")), tuple(params.get("controller_logins") or ()))
+
+
 class LoginError(ClientError):
     """The Docker login cannot be read. The message never contains credentials."""
 
@@ -152,22 +167,21 @@ def _ask_helper(helper: str, registry: str) -> Login | None:
 
 def collect_login_headers(images: Iterable[str], warnings: list[str]) -> list[str]:
     """Return this machine's logins for the registries of these images, and for no other, as headers."""
-    logins = Logins({"with_registry_auth": True}, warnings)
+    logins = Logins(LoginOptions(use_docker=True), warnings)
     return sorted({header for image in images if (header := logins.find_header(image))})
 
 
 class Logins:
     """The credentials of one run: from `registry_auth`, else from this machine's login, else from the controller's."""
 
-    def __init__(self, params: Mapping[str, Any], warnings: list[str]) -> None:
+    def __init__(self, options: LoginOptions, warnings: list[str]) -> None:
         self._warnings = warnings
-        self._use_docker = bool(params.get("with_registry_auth"))
-        declared = (Login(**login) for login in params.get("registry_auth") or [])
-        self._headers = {normalize_registry(login.registry): encode_login(login) for login in declared}
+        self._use_docker = options.use_docker
+        self._headers = {normalize_registry(login.registry): encode_login(login) for login in options.declared}
         self._declared = set(self._headers)
         self._controller = {
             normalize_registry(json.loads(base64.urlsafe_b64decode(header))["serveraddress"]): header
-            for header in params.get("controller_logins") or []
+            for header in options.controller_headers
         }
         self._labels: dict[tuple[str, str], str] = {}
 

@@ -10,7 +10,7 @@ from ..api.polling import poll
 from ..rules.values import SECOND
 from . import rollout, volumes
 from .patch import Option, plan, read, write
-from .registry_logins import LOGIN_LABEL, Logins, parse_registry
+from .registry_logins import LOGIN_LABEL, LoginOptions, Logins, parse_registry
 from .service_table import OPTIONS
 from .service_values import BLANKS, MODES, image_name, mode_of, mode_options, octal, set_of_objects, with_label_options
 
@@ -102,11 +102,11 @@ def force(change):
 class Services:
     """Reads, writes and waits for services. In check mode (`check`), objects from earlier tasks may be missing."""
 
-    def __init__(self, client, check=False, params=None, warnings=None):
+    def __init__(self, client, check=False, logins=None, warnings=None):
         self.client = client
         self.check = check
         self.warnings = [] if warnings is None else warnings
-        self.logins = Logins(params or {}, self.warnings)
+        self.logins = Logins(logins or LoginOptions(), self.warnings)
         self.unresolved = {}  # by image: the warning about its failed lookup, and what a refusal leaves of it
         self.failures = {}  # by image: why its registry did not resolve it, as a ClientError
         self._answers = {}

@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ..api.answers import Json
+from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..rules.remedies import Action
@@ -25,6 +25,18 @@ class Stored:
     files: Sequence[str] = ()
 
 
+@dataclass(frozen=True)
+class ListedVariable:
+    """A stored variable without its value. `user` has set it last."""
+
+    stack: str
+    name: str
+    created_at: str
+    updated_at: str
+    user: str
+    files: list[str]
+
+
 Variables = Mapping[str, Stored]
 
 
@@ -32,9 +44,9 @@ def _read_list(client: Client, path: str) -> list[Json]:
     return list(client.find(path) or ())  # agents before 0.7 keep none
 
 
-def list_variables(client: Client, stack: str = "") -> list[Json]:
+def list_variables(client: Client, stack: str = "") -> list[ListedVariable]:
     """Return the variables of a stack, or of all stacks, without their values."""
-    return _read_list(client, f"{PATH}/{stack}" if stack else PATH)
+    return [parse_answer(ListedVariable, it) for it in _read_list(client, f"{PATH}/{stack}" if stack else PATH)]
 
 
 def read_variables(client: Client, stack: str) -> dict[str, Stored]:

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ...api.answers import Json
 from ...resources import repositories
-from ...resources.repositories import is_partial, read_commit
+from ...resources.origins import Entry, Lineage, Origin
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..state import State
@@ -21,44 +20,44 @@ OLDER = Kind(
 COMPLETE = ("succeeded", "submitted", "found")
 
 
-def find_running_entry(state: State, service: str = "") -> Json:
+def find_running_entry(state: State, service: str = "") -> Entry:
     """Return the last complete deployment or rollback of the stack, or of one service.
 
-    Returns {} if there is none, or if the stack is down."""
-    complete = [entry for entry in state.history if entry["Result"] in COMPLETE]
-    complete = [it for it in complete if not service or it.get("Restores") or repositories.has_deployed(it, service)]
-    return complete[-1] if complete and state.services else {}
+    It is empty if there is none, or if the stack is down."""
+    complete = [entry for entry in state.history if entry.result in COMPLETE]
+    complete = [it for it in complete if not service or it.restores or it.has_deployed(service)]
+    return complete[-1] if complete and state.services else Entry()
 
 
-def is_new_commit(origin: Json, state: State) -> bool:
+def is_new_commit(origin: Origin, state: State) -> bool:
     """Return whether the history needs this commit even if no service changes.
 
     The commit may revert another commit whose deployment has not started yet."""
     running = find_running_entry(state)
-    completes = is_partial(running) and not is_partial(origin)
-    return completes or read_commit(origin) not in ("", read_commit(running))
+    completes = running.is_partial and not origin.is_partial
+    return completes or origin.commit_id not in ("", running.commit_id)
 
 
-def check_ancestry(state: State, plan: Plan, origin: Json) -> Iterator[Finding]:
+def check_ancestry(state: State, plan: Plan, origin: Origin) -> Iterator[Finding]:
     """Yield each running commit that the new commit lacks. One on another line of development is only a warning."""
-    running, ours = find_running_entry(state), read_commit(origin)
+    running, ours = find_running_entry(state), origin.commit_id
     if not ours or not repositories.is_same(origin, state.history):
         return
     commit = _Commit(origin, state.history)
-    unfinished = [entry for entry in state.history if entry["Number"] > running.get("Number", 0)]
-    if unfinished and commit.precedes(later := read_commit(unfinished[-1])):
+    unfinished = [entry for entry in state.history if entry.number > running.number]
+    if unfinished and commit.precedes(later := unfinished[-1].commit_id):
         fact = (
-            f"deployment {unfinished[-1]['Number']} of the later commit {later} did not succeed. Its migrations may "
+            f"deployment {unfinished[-1].number} of the later commit {later} did not succeed. Its migrations may "
             f"have run, and services that run that commit go back to commit {ours}."
         )
         yield Finding(OLDER, later, fact).to_warning()
     entries = [find_running_entry(state, short) for short, change in plan.services.items() if change.current]
-    for entry in {read_commit(entry): entry for entry in (*entries, running)}.values():
+    for entry in {entry.commit_id: entry for entry in (*entries, running)}.values():
         yield from _compare_commit(commit, entry, state, origin)
 
 
-def _compare_commit(commit: _Commit, running: Json, state: State, origin: Json) -> Iterator[Finding]:
-    ours, theirs = read_commit(origin), read_commit(running)
+def _compare_commit(commit: _Commit, running: Entry, state: State, origin: Origin) -> Iterator[Finding]:
+    ours, theirs = origin.commit_id, running.commit_id
     if theirs in ("", ours) or commit.follows(theirs):
         return
     runs = f"commit {theirs}, which stack {state.stack} runs"
@@ -72,8 +71,8 @@ def _compare_commit(commit: _Commit, running: Json, state: State, origin: Json) 
         yield Finding(OLDER, theirs, fact, _advise_way_back(origin, state))
     elif commit.lacks(theirs):
         fact = f"commit {ours} does not contain {runs}"
-        if commit.shares_branch(theirs) and theirs not in origin["Rewritten"]:
-            loss = f"the changes of deployment {running['Number']} by {running['User']} would be lost"
+        if commit.shares_branch(theirs) and theirs not in origin.rewritten:
+            loss = f"the changes of deployment {running.number} by {running.user} would be lost"
             yield Finding(OLDER, theirs, f"{fact}, so {loss}", "Pull that commit, and deploy again.")
         else:
             yield Finding(OLDER, theirs, fact).to_warning()
@@ -82,9 +81,9 @@ def _compare_commit(commit: _Commit, running: Json, state: State, origin: Json) 
         yield Finding(OLDER, theirs, fact).to_warning()
 
 
-def _advise_way_back(origin: Json, state: State) -> str:
-    same = (origin["Commit"], read_commit(origin)) if is_partial(origin) else (origin["Commit"],)
-    if kept := [entry["Number"] for entry in state.history if entry["Kept"] and entry["Commit"] in same]:
+def _advise_way_back(origin: Origin, state: State) -> str:
+    same = (origin.commit, origin.commit_id) if origin.is_partial else (origin.commit,)
+    if kept := [entry.number for entry in state.history if entry.kept and entry.commit in same]:
         return f"Deploy the newest commit, or go back with `swarm rollback {kept[-1]}`."
     return "Deploy the newest commit. `swarm rollback` cannot restore this commit, which the history does not keep."
 
@@ -92,12 +91,12 @@ def _advise_way_back(origin: Json, state: State) -> str:
 class _Commit:
     """How the origin's commit relates to deployed ones, as far as its clone and the history know."""
 
-    def __init__(self, origin: Json, entries: list[Json]) -> None:
-        self._origin, self._ours = origin, read_commit(origin)
-        self._lineages = {read_commit(entry): entry["Lineage"] for entry in entries if entry.get("Lineage")}
-        self._ancestors = {self._ours: set(origin["Ancestors"])}
-        for entry in (it for it in entries if it.get("Lineage")):
-            self._ancestors.setdefault(read_commit(entry), set()).update(entry["Lineage"]["Ancestors"])
+    def __init__(self, origin: Origin, entries: list[Entry]) -> None:
+        self._origin, self._ours = origin, origin.commit_id
+        self._lineages = {entry.commit_id: entry.lineage for entry in entries if entry.lineage != Lineage()}
+        self._ancestors = {self._ours: set(origin.ancestors)}
+        for entry in entries:
+            self._ancestors.setdefault(entry.commit_id, set()).update(entry.lineage.ancestors)
 
     def _collect_ancestors(self, commit: str) -> set[str]:
         """Return the commit and all its known ancestors."""
@@ -115,14 +114,14 @@ class _Commit:
     def precedes(self, commit: str) -> bool:
         """Return whether our commit is known to be an ancestor of `commit`."""
         earlier = self._collect_ancestors(commit)
-        return commit != self._ours and not earlier.isdisjoint([self._ours, *self._origin.get("Descendants", ())])
+        return commit != self._ours and not earlier.isdisjoint([self._ours, *self._origin.descendants])
 
     def lacks(self, commit: str) -> bool:
         """Return whether the clone shows enough of the past to rule out that ours descends from a commit."""
-        since = self._origin.get("CompleteSince")
+        since = self._origin.complete_since
         if since is not None:
-            return not since or since < self._lineages.get(commit, {}).get("Time", 0)
-        parents, seen, due = self._origin.get("Parents", {}), self._collect_ancestors(commit), [self._ours]
+            return not since or since < self._lineages.get(commit, Lineage()).time
+        parents, seen, due = self._origin.parents, self._collect_ancestors(commit), [self._ours]
         while due:  # each line of a shallow clone must end at an ancestor of that commit
             if (known := parents.get(due.pop())) is None:
                 return False
@@ -132,14 +131,14 @@ class _Commit:
 
     def shares_branch(self, commit: str) -> bool:
         """Return whether a commit was deployed from the branch that ours is on."""
-        branch = self._origin["Lineage"]["Branch"]
-        return bool(branch) and branch == self._lineages.get(commit, {}).get("Branch")
+        branch = self._origin.lineage.branch
+        return bool(branch) and branch == self._lineages.get(commit, Lineage()).branch
 
     def is_older_than(self, commit: str) -> bool:
         """Return whether our commit is older than `commit`, by the committers' clocks."""
-        return bool(self._origin["Lineage"]["Time"] < self._lineages.get(commit, {}).get("Time", 0))
+        return self._origin.lineage.time < self._lineages.get(commit, Lineage()).time
 
     def may_precede(self, commit: str) -> bool:
         """Return whether both are on one branch, and nothing shows that they have diverged, as after a force-push."""
         have_diverged = not self._collect_ancestors(commit).isdisjoint(self._collect_ancestors(self._ours))
-        return self.shares_branch(commit) and not have_diverged and commit not in self._origin["Others"]
+        return self.shares_branch(commit) and not have_diverged and commit not in self._origin.others

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from ...api.answers import Json
-from ...resources import inputs, repositories
-from ...resources.stack_variables import Variables
+from ...resources import inputs
+from ...resources.origins import Entry
+from ...resources.stack_variables import ListedVariable, Variables
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..desired import STAND_IN_HEADER
@@ -34,7 +34,7 @@ _WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")
 
 
 def check_comebacks(
-    state: State, plan: Plan, variables: Variables, listed: list[Json], restored: Json
+    state: State, plan: Plan, variables: Variables, listed: list[ListedVariable], restored: Entry
 ) -> Iterator[Finding]:
     """Yield what comes back. `listed` has the times of the stored variables, and `restored` is the entry
     of the history that the plan restores."""
@@ -52,10 +52,10 @@ def check_comebacks(
             yield Finding(OLD_VALUE, name, fact, "To keep the present value, check out the old commit and deploy it.")
 
 
-def _find_values(present: Parts, former: Parts, variables: Variables, restored: Json) -> Iterator[str]:
+def _find_values(present: Parts, former: Parts, variables: Variables, restored: Entry) -> Iterator[str]:
     """Yield the stored variables that the service has now, and that had another value then."""
     changed = {part: text for part, text in former.items() if text and text != present.get(part)}
-    sources = (restored.get("Inputs") or {}).get("Sources", variables)
+    sources = restored.inputs.sources if restored.inputs else variables
     used = {inputs.split_entry(name)[0] for name in sources}
     for name, stored in variables.items():
         value, own = stored.value, f"variable {name}"
@@ -68,10 +68,10 @@ def _find_values(present: Parts, former: Parts, variables: Variables, restored: 
                 yield name
 
 
-def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]:
+def _find_secrets(present: Parts, former: Parts, running: Entry) -> Iterator[str]:
     """Yield the secrets and env files that go back although no commit has changed them."""
-    sources = (running.get("Inputs") or {}).get("Sources", {})
-    outside = (inputs.CHECKOUT, inputs.ENVIRONMENT, inputs.OPTION) if repositories.read_commit(running) else ()
+    sources = running.inputs.sources
+    outside = (inputs.CHECKOUT, inputs.ENVIRONMENT, inputs.OPTION) if running.commit_id else ()
     for part, text in present.items():
         is_secret = part.startswith("secret ") and sources.get(part) in (inputs.STORED, *outside)
         is_env_file = sources.get(inputs.name_env_part(part)) in outside
@@ -79,11 +79,11 @@ def _find_secrets(present: Parts, former: Parts, running: Json) -> Iterator[str]
             yield part.partition(" ")[2]
 
 
-def _find_rotated_variables(listed: list[Json], restored: Json) -> set[str]:
+def _find_rotated_variables(listed: list[ListedVariable], restored: Entry) -> set[str]:
     """Return the stored variables that were changed, and not only added, after a deployment."""
-    since = datetime.fromisoformat(restored["CreatedAt"])
-    changed = [it for it in listed if it["UpdatedAt"] != it["CreatedAt"]]
-    return {it["Name"] for it in changed if datetime.fromisoformat(it["UpdatedAt"]) > since}
+    since = datetime.fromisoformat(restored.created_at)
+    changed = [it for it in listed if it.updated_at != it.created_at]
+    return {it.name for it in changed if datetime.fromisoformat(it.updated_at) > since}
 
 
 def _find_config_values(present: Parts, former: Parts, rotated: dict[str, str]) -> Iterator[str]:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from ...api.answers import Json
-from ...resources import blobs, inputs, repositories
+from ...resources import blobs, inputs
 from ...resources.inputs import CHECKOUT, NOWHERE, PROJECT
+from ...resources.origins import Entry, Origin
 from ..changes import CreateBlob, Plan
 from ..desired import Desired, Use
 from ..state import State
@@ -30,55 +30,43 @@ class Difference:
     part: str
     before: str
     now: str
-    entry: Json  # the deployment that the service runs
+    entry: Entry  # the deployment that the service runs
     is_certain: bool = True  # otherwise the specs cannot show whether the input has another value
 
 
-def find_entry(state: State, service: str = "") -> Json:
-    """Return the last complete deployment, or the last one of a service; {} if there is none. The services of a
+def find_entry(state: State, service: str = "") -> Entry:
+    """Return the last complete deployment, or the last one of a service; empty if there is none. The services of a
     first deployment stay even if it has failed, so that one counts too."""
-    complete = [entry for entry in state.history if entry["Result"] in COMPLETE]
-    complete = complete or [entry for entry in state.history if entry.get("Inputs") and state.services]
-    entry = next((it for it in reversed(complete) if not service or repositories.has_deployed(it, service)), {})
-    return _add_failures(entry, state) if entry.get("Inputs") else entry
+    complete = [entry for entry in state.history if entry.result in COMPLETE]
+    complete = complete or [entry for entry in state.history if entry.inputs and state.services]
+    entry = next((it for it in reversed(complete) if not service or it.has_deployed(service)), Entry())
+    return _add_failures(entry, state) if entry.inputs else entry
 
 
-def _add_failures(entry: Json, state: State) -> Json:
+def _add_failures(entry: Entry, state: State) -> Entry:
     """Return the entry with the inputs of later failed deployments.
 
     A later deployment that has failed may have left its checkout's values in some services."""
-    checkouts, sources = entry["Inputs"]["Checkouts"], dict(entry["Inputs"]["Sources"])
+    checkouts, sources = entry.inputs.checkouts, dict(entry.inputs.sources)
     for later in state.history:
-        if later["Number"] > entry["Number"] and later["Result"] not in COMPLETE and later.get("Inputs"):
-            checkouts = [it for it in checkouts if it in later["Inputs"]["Checkouts"]]
-            local = [name for name, source in later["Inputs"]["Sources"].items() if source == CHECKOUT]
+        if later.number > entry.number and later.result not in COMPLETE and later.inputs:
+            checkouts = tuple(it for it in checkouts if it in later.inputs.checkouts)
+            local = [name for name, source in later.inputs.sources.items() if source == CHECKOUT]
             sources |= {name: CHECKOUT for name in local if sources.get(name, NOWHERE) == NOWHERE}
-    return {**entry, "Inputs": {**entry["Inputs"], "Checkouts": checkouts, "Sources": sources}}
+    return replace(entry, inputs=replace(entry.inputs, checkouts=checkouts, sources=sources))
 
 
-def read_sources(entry: Json) -> dict[str, str]:
-    """Return the sources of an origin or an entry. One of an older release has none."""
-    sources: dict[str, str] = (entry.get("Inputs") or {}).get("Sources", {})
-    return sources
-
-
-def is_clean(entry: Json) -> bool:
-    """Return whether an origin or an entry is a commit without changes."""
-    commit = repositories.read_commit(entry)
-    return bool(commit) and entry["Commit"].split(" ")[0] == commit
-
-
-def is_same_commit(origin: Json, entry: Json) -> bool:
+def is_same_commit(origin: Origin, entry: Entry) -> bool:
     """Return whether both are one commit without changes."""
-    return is_clean(origin) and is_clean(entry) and repositories.read_commit(origin) == repositories.read_commit(entry)
+    return origin.is_clean and entry.is_clean and origin.commit_id == entry.commit_id
 
 
 class Comparison:
     """Compares a plan with the deployed services."""
 
-    def __init__(self, desired: Desired, origin: Json, state: State, plan: Plan) -> None:
+    def __init__(self, desired: Desired, origin: Origin, state: State, plan: Plan) -> None:
         self._desired, self._origin, self._state, self._plan = desired, origin, state, plan
-        self._ours, self._uses = read_sources(origin), desired.variables.get("uses", [])
+        self._ours, self._uses = origin.inputs.sources, desired.variables.get("uses", [])
         self._versions = {short: read_both_versions(change, state, plan) for short, change in plan.services.items()}
         others = read_other_services(state, set(map(desired.to_full_name, desired.services)))
         self._leaving = [pair for parts in others for pair in parts.items() if pair[1]]
@@ -90,7 +78,7 @@ class Comparison:
     def find_differences(self) -> Iterator[Difference]:
         """Yield the differences of each service that changes."""
         for short in self._versions:
-            if entry := find_entry(self._state, short):
+            if (entry := find_entry(self._state, short)).number:
                 yield from self._find_changed_inputs(short, entry)
                 yield from self._find_dropped_inputs(short, entry)
 
@@ -101,8 +89,8 @@ class Comparison:
             return use["service"] in self._desired.services
         return use["part"] in self._blobs and all(part != use["part"] for part, _text in self._leaving)
 
-    def _find_changed_inputs(self, short: str, entry: Json) -> Iterator[Difference]:
-        (deployed, planned), theirs = self._versions[short], read_sources(entry)
+    def _find_changed_inputs(self, short: str, entry: Entry) -> Iterator[Difference]:
+        (deployed, planned), theirs = self._versions[short], entry.inputs.sources
         for use in self._uses:
             name, part = use["name"], use["part"]
             is_used = use["service"] == short or (not use["service"] and part in planned)
@@ -137,14 +125,14 @@ class Comparison:
         word = re.compile(rf"(?<![\w.-]){re.escape(use['value'])}(?![\w.-])")
         return planned in texts or bool(use["value"] and any(map(word.search, texts)))
 
-    def _find_dropped_inputs(self, short: str, entry: Json) -> Iterator[Difference]:
+    def _find_dropped_inputs(self, short: str, entry: Entry) -> Iterator[Difference]:
         """Yield what an env file, an override file or a folder no longer has."""
-        (deployed, planned), theirs = self._versions[short], read_sources(entry)
+        (deployed, planned), theirs = self._versions[short], entry.inputs.sources
         for part, text in deployed.items() or self._leaving:
             if not text or text == planned.get(part):
                 continue
             names = [*self._name_env_entries(short, part), *self._name_folder_files(short, part)]
-            names += [inputs.name_setting(part, short, file) for file in self._origin["Inputs"]["Files"]]
+            names += [inputs.name_setting(part, short, file) for file in self._origin.inputs.files]
             for name in (it for it in names if it in theirs and it not in self._ours):
                 yield Difference(name, short, part, theirs[name], NOWHERE, entry)
 

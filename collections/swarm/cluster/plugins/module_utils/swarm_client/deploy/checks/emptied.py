@@ -11,14 +11,14 @@ import codecs
 import re
 from collections.abc import Iterator
 
-from ...api.answers import Json
 from ...resources import blobs, inputs
 from ...resources.inputs import NOWHERE, PROJECT
+from ...resources.origins import Entry, Origin
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..desired import EMPTY, OWN_HEADER, STAND_IN_HEADER, Blank, Desired, Use
 from ..state import State
-from .differences import find_entry, is_clean, is_same_commit, read_sources
+from .differences import find_entry, is_same_commit
 from .spec_parts import REST, WHOLE, Parts, read_both_versions
 
 EMPTIED = Kind(
@@ -44,7 +44,7 @@ def read_entries(text: str) -> dict[str, str]:
     return {name: bare for name, value in _ENTRY.findall(text) if (bare := value.partition(" #")[0].strip(" '\""))}
 
 
-def check_emptied(desired: Desired, state: State, plan: Plan, origin: Json) -> Iterator[Finding]:
+def check_emptied(desired: Desired, state: State, plan: Plan, origin: Origin) -> Iterator[Finding]:
     """Yield a finding for each input that loses its value."""
     for name, fact in desired.variables.get("emptied", {}).items():
         yield Finding(EMPTIED, name, fact, _SET_IT)
@@ -73,10 +73,10 @@ def check_emptied(desired: Desired, state: State, plan: Plan, origin: Json) -> I
         yield from _check_stand_ins(short, deployed, planned, desired)
 
 
-def _is_wanted(name: str, file: str, entry: Json, origin: Json) -> bool:
+def _is_wanted(name: str, file: str, entry: Entry, origin: Origin) -> bool:
     """Return whether an input had no value before either, or both of its values come from commits."""
-    before = read_sources(entry).get(name)
-    return before == NOWHERE or (before == PROJECT and is_clean(entry) and file in origin.get("Committed", ()))
+    before = entry.inputs.sources.get(name)
+    return before == NOWHERE or (before == PROJECT and entry.is_clean and file in origin.committed)
 
 
 def _is_blank(text: str) -> bool:
@@ -95,9 +95,9 @@ def _changes(part: str, deployed: Parts, planned: Parts) -> bool:
     return part not in (REST, WHOLE, "build") and deployed.get(part, "") not in ("", planned.get(part))
 
 
-def _find_lost_reference(use: Use, desired: Desired, entry: Json, origin: Json) -> Blank | None:
+def _find_lost_reference(use: Use, desired: Desired, entry: Entry, origin: Origin) -> Blank | None:
     """Return the reference that gives nothing to a part, if it had a value or its line expects one."""
-    had_value = use["name"] in read_sources(entry) or is_same_commit(origin, entry)
+    had_value = use["name"] in entry.inputs.sources or is_same_commit(origin, entry)
     for blank in () if use["value"] else desired.variables["blanks"]:
         if blank["name"] == use["name"] and (blank["default"] is None or (had_value and not blank["default"])):
             return blank
@@ -122,14 +122,14 @@ def _find_emptied_secrets(desired: Desired, state: State) -> dict[str, str]:
     return found
 
 
-def _check_env_files(short: str, lost: list[str], desired: Desired, entry: Json, origin: Json) -> Iterator[Finding]:
+def _check_env_files(short: str, lost: list[str], desired: Desired, entry: Entry, origin: Origin) -> Iterator[Finding]:
     """Yield the lost variables that a missing or empty env file has given. Without a record, that may be all."""
     step = desired.steps[short]
     imported = step.get("replaced_env_files", {})  # `swarm env rm` looks the same, so these only warn
-    is_recorded = entry.get("Inputs") and not is_same_commit(origin, entry)
+    is_recorded = entry.inputs and not is_same_commit(origin, entry)
     for file, text in (step.get("blank_env_files", {}) | imported).items():
         given = {inputs.name_entry(variable, file): variable for variable in lost}
-        names = [name for name in given if not is_recorded or name in read_sources(entry)]
+        names = [name for name in given if not is_recorded or name in entry.inputs.sources]
         names = [name for name in names if not _is_wanted(name, file, entry, origin)]
         fact = f"{text}, and the service would lose {', '.join(given[name] for name in names)}"
         remedy = f"Fill the file, or run `swarm env import {file}` on a machine that has it."

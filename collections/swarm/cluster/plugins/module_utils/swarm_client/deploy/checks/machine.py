@@ -13,6 +13,7 @@ from dataclasses import replace
 from ...api.answers import Json
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
+from ...resources.origins import Entry, Origin
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import Plan, Remove
@@ -22,7 +23,7 @@ from ..data.project_folders import MOST_NAMED, format_folder
 from ..desired import Desired
 from ..state import State
 from ..traffic import guards
-from .differences import Comparison, Difference, find_entry, is_clean, is_same_commit, read_sources
+from .differences import Comparison, Difference, find_entry, is_same_commit
 from .emptied import EMPTIED
 from .spec_parts import read_settings
 
@@ -43,13 +44,13 @@ MOST_CHECKOUTS = 20
 _REACH = ("label swarm.http.", "label swarm.publish.", "ports")
 """The parts that decide who reaches a service."""
 _PLACES = {CHECKOUT: "outside of git", ENVIRONMENT: "its environment", OPTION: "--env-file"}
-ReadKept = Callable[[Json], dict[str, Json]]
+ReadKept = Callable[[Entry], dict[str, Json]]
 """Returns the services of a kept deployment, by name."""
 
 
-def check_machine(desired: Desired, state: State, plan: Plan, origin: Json, read_kept: ReadKept) -> Iterator[Finding]:
+def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, read_kept: ReadKept) -> Iterator[Finding]:
     """Yield what changes only because of this machine."""
-    if "Inputs" not in origin:
+    if not origin.inputs:
         return
     yield from _find_deleted_files(desired, origin, state)
     if not repositories.is_same(origin, state.history):
@@ -58,22 +59,22 @@ def check_machine(desired: Desired, state: State, plan: Plan, origin: Json, read
     yield from _compare_values(desired, origin, state, plan, read_kept)
     yield from _compare_profiles(desired, origin, state, plan)
     yield from _find_uncommitted_changes(origin, state, plan)
-    for path in origin.get("Converted", ())[:1] if plan.services else ():
-        fact = f"this checkout has CRLF line ends in {join_names(origin['Converted'])}, but git has LF"
+    for path in origin.converted[:1] if plan.services else ():
+        fact = f"this checkout has CRLF line ends in {join_names(origin.converted)}, but git has LF"
         remedy = "A script with CRLF does not start. Commit `* text=auto eol=lf` in .gitattributes, and clone again."
         yield Finding(LOCAL, path, fact, remedy, Severity.WARNING)
 
 
-def _find_deleted_files(desired: Desired, origin: Json, state: State) -> Iterator[Finding]:
+def _find_deleted_files(desired: Desired, origin: Origin, state: State) -> Iterator[Finding]:
     """Yield each merged folder that loses files which may exist nowhere else. A failed deployment has merged too."""
     for folder in desired.folders:
         files, path = state.volume_files.get(folder["volume"]), folder["path"]
         if not files or not files.removed:
             continue
-        first = min(find_entry(state, it).get("Number", 0) for it in list_volume_users(folder["volume"], desired))
-        senders = [it for it in state.history if it["Number"] >= first and it["Result"] != "removed"]
+        first = min(find_entry(state, it).number for it in list_volume_users(folder["volume"], desired))
+        senders = [it for it in state.history if it.number >= first and it.result != "removed"]
         untracked = [
-            it for it in senders if not is_clean(it) and read_sources(it).get(inputs.name_folder(path)) != PROJECT
+            it for it in senders if not it.is_clean and it.inputs.sources.get(inputs.name_folder(path)) != PROJECT
         ]
         if senders and all(_has_deployed_last(origin, it) for it in untracked):
             continue
@@ -85,48 +86,48 @@ def _find_deleted_files(desired: Desired, origin: Json, state: State) -> Iterato
         yield Finding(DELETE, format_folder(path), fact, remedy)
 
 
-def record_inputs(desired: Desired, state: State, origin: Json, plan: Plan) -> tuple[Json | None, bool]:
+def record_inputs(desired: Desired, state: State, origin: Origin, plan: Plan) -> tuple[inputs.Inputs, bool]:
     """Return the inputs for the history, and whether it needs them even if nothing changes."""
-    if desired.stack_file or "Inputs" not in origin or state.level < inputs.LEVEL:
-        return None, False
-    ours, theirs = origin["Inputs"], find_entry(state).get("Inputs") or {}
-    others = [it for it in theirs.get("Checkouts", ()) if it not in ours["Checkouts"]]
+    if desired.stack_file or not origin.inputs or state.level < inputs.LEVEL:
+        return inputs.Inputs(), False
+    ours, theirs = origin.inputs, find_entry(state).inputs
+    others = [it for it in theirs.checkouts if it not in ours.checkouts]
     differences = [it for it in Comparison(desired, origin, state, plan).find_differences() if it.is_certain]
     if left_out := _list_inactive_services(desired, state):  # they keep what the earlier inputs gave
         waived = set(map(inputs.name_profile, left_out)) if plan.services else set()
-        waived.update(filter(inputs.is_choice, theirs.get("Sources", ())))
-        kept = {name: source for name, source in theirs.get("Sources", {}).items() if name not in waived}
-        ours = {**ours, "Sources": kept | ours["Sources"]}
-    if ours["Files"] != theirs.get("Files") or any(_outdates_checkouts(it) for it in differences):
+        waived.update(filter(inputs.is_choice, theirs.sources))
+        kept = {name: source for name, source in theirs.sources.items() if name not in waived}
+        ours = replace(ours, sources=kept | ours.sources)
+    if ours.files != theirs.files or any(_outdates_checkouts(it) for it in differences):
         others = []
-    is_news = not desired.named and any(ours[key] != theirs.get(key) for key in ("Files", "Sources"))
-    return {**ours, "Checkouts": [*others, *ours["Checkouts"]][-MOST_CHECKOUTS:]}, is_news
+    is_news = not desired.named and (not theirs or (ours.files, ours.sources) != (theirs.files, theirs.sources))
+    return replace(ours, checkouts=(*others, *ours.checkouts)[-MOST_CHECKOUTS:]), is_news
 
 
 def _outdates_checkouts(difference: Difference) -> bool:
     return CHECKOUT in (difference.before, difference.now) and difference.now != STORED
 
 
-def _has_agreed(origin: Json, entry: Json) -> bool:
+def _has_agreed(origin: Origin, entry: Entry) -> bool:
     """Return whether this checkout's files once matched the deployment. If they differ now, the user edited them."""
-    return origin["Inputs"]["Checkouts"][0] in (entry.get("Inputs") or {}).get("Checkouts", ())
+    return origin.inputs.checkouts[0] in entry.inputs.checkouts
 
 
-def _has_deployed_last(origin: Json, entry: Json) -> bool:
-    if not entry.get("Inputs"):  # an older release has recorded only USER@MACHINE
-        return bool(entry["User"] == origin["User"])
-    return bool(entry["Inputs"]["Checkouts"][-1:] == origin["Inputs"]["Checkouts"])
+def _has_deployed_last(origin: Origin, entry: Entry) -> bool:
+    if not entry.inputs:  # an older release has recorded only USER@MACHINE
+        return entry.user == origin.user
+    return entry.inputs.checkouts[-1:] == origin.inputs.checkouts
 
 
-def _describe_entry(entry: Json) -> str:
-    return f"deployment {entry['Number']}" + (f" by {entry['User']}" if entry["User"] else "")
+def _describe_entry(entry: Entry) -> str:
+    return f"deployment {entry.number}" + (f" by {entry.user}" if entry.user else "")
 
 
-def _compare_files(origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
+def _compare_files(origin: Origin, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield each compose file that only one of two deployments reads."""
     removed = [state.to_short_name(it.name) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"]
     for entry in (find_entry(state, short) for short in (*plan.services, *removed)):
-        if entry.get("Inputs"):
+        if entry.inputs:
             yield from _compare_files_with(entry, origin)
         elif is_same_commit(origin, entry):  # an older release has recorded no files
             for loss in guards.check_guards(plan):
@@ -134,21 +135,21 @@ def _compare_files(origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
                 yield Finding(MISSING, loss.subject, fact, "Use the compose files and variables of that deployment.")
 
 
-def _compare_files_with(entry: Json, origin: Json) -> Iterator[Finding]:
-    ours, theirs, last = origin["Inputs"], entry["Inputs"], _describe_entry(entry)
-    has_agreed, is_same_way = _has_agreed(origin, entry), ours["ChosenBy"] == theirs["ChosenBy"]
-    if has_agreed and (is_same_way or theirs["ChosenBy"] == PROJECT):  # the user has chosen, and not forgotten
+def _compare_files_with(entry: Entry, origin: Origin) -> Iterator[Finding]:
+    ours, theirs, last = origin.inputs, entry.inputs, _describe_entry(entry)
+    has_agreed, is_same_way = _has_agreed(origin, entry), ours.chosen_by == theirs.chosen_by
+    if has_agreed and (is_same_way or theirs.chosen_by == PROJECT):  # the user has chosen, and not forgotten
         return
-    naming = f"Name the files with -f or COMPOSE_FILE={':'.join(theirs['Files'])} (file in Ansible)."
-    for path, source in theirs["Files"].items():
-        is_here = path in origin["Nearby"]
-        is_dropped = not is_here or (is_same_way and ours["ChosenBy"] == PROJECT)
-        if path not in origin["Files"] and not (source == PROJECT and is_dropped):
+    naming = f"Name the files with -f or COMPOSE_FILE={':'.join(theirs.files)} (file in Ansible)."
+    for path, source in theirs.files.items():
+        is_here = path in origin.nearby
+        is_dropped = not is_here or (is_same_way and ours.chosen_by == PROJECT)
+        if path not in origin.files and not (source == PROJECT and is_dropped):
             remedy = naming if is_here else "Commit that file, or copy it to this machine."
             yield Finding(MISSING, path, f"{last} used {path}, and the services would lose its settings", remedy)
-    for path, source in ours["Files"].items():
-        is_local = ours["ChosenBy"] == CHECKOUT or (ours["ChosenBy"], source) == (PROJECT, CHECKOUT)
-        if path not in theirs["Files"] and is_local and not has_agreed:
+    for path, source in ours.files.items():
+        is_local = ours.chosen_by == CHECKOUT or (ours.chosen_by, source) == (PROJECT, CHECKOUT)
+        if path not in theirs.files and is_local and not has_agreed:
             yield Finding(LOCAL, path, f"only this checkout adds {path}, which {last} did not use", naming)
 
 
@@ -157,11 +158,11 @@ def _list_inactive_services(desired: Desired, state: State) -> list[str]:
     return [] if desired.named else [short for short in desired.inactive if state.find_service(short)]
 
 
-def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
+def _compare_profiles(desired: Desired, origin: Origin, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield a reason for each service that would stay behind because this run lacks COMPOSE_PROFILES."""
     for short in _list_inactive_services(desired, state):
         entry = find_entry(state, short)
-        before = read_sources(entry).get(inputs.name_profile(short), "")
+        before = entry.inputs.sources.get(inputs.name_profile(short), "")
         if before and _is_lacking(Difference("COMPOSE_PROFILES", short, "", before, NOWHERE, entry), origin):
             fact = (
                 f"the profile of {short} came from COMPOSE_PROFILES, but this run lacks that profile and does not "
@@ -175,33 +176,33 @@ def _compare_profiles(desired: Desired, origin: Json, state: State, plan: Plan) 
             )
 
 
-def _find_uncommitted_changes(origin: Json, state: State, plan: Plan) -> Iterator[Finding]:
+def _find_uncommitted_changes(origin: Origin, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield a warning for another checkout's uncommitted changes. They may have been committed since."""
     for entry in (find_entry(state, short) for short, change in plan.services.items() if change.current):
-        is_dirty = entry.get("Commit", "").split(" ")[0].endswith("-dirty")
-        if is_dirty and entry.get("Inputs") and not _has_deployed_last(origin, entry):
+        is_dirty = entry.commit.split(" ")[0].endswith("-dirty")
+        if is_dirty and entry.inputs and not _has_deployed_last(origin, entry):
             fact = f"{_describe_entry(entry)} had uncommitted changes; those that this checkout lacks are undone"
-            yield Finding(MISSING, entry["Commit"], fact).to_warning()
+            yield Finding(MISSING, entry.commit, fact).to_warning()
 
 
-def _is_lacking(difference: Difference, origin: Json) -> bool:
+def _is_lacking(difference: Difference, origin: Origin) -> bool:
     """Return whether the last machine had a value that this machine was not given."""
     before, now, entry = difference.before, difference.now, difference.entry
-    if not entry.get("Inputs"):
+    if not entry.inputs:
         return now == NOWHERE and difference.part.startswith(_REACH) and is_same_commit(origin, entry)
     if before == CHECKOUT:
         file = inputs.split_entry(difference.name)[1]
-        is_deleted = file in origin["Files"] if file else not inputs.is_variable(difference.name)  # nothing asks for it
+        is_deleted = file in origin.files if file else not inputs.is_variable(difference.name)  # nothing asks for it
         return now == NOWHERE and not (is_deleted and _has_agreed(origin, entry))
     if now not in (NOWHERE, PROJECT, CHECKOUT):
         return False
     is_last = _has_deployed_last(origin, entry)
-    is_pipeline = inputs.PIPELINE in origin["Inputs"]["Checkouts"]
+    is_pipeline = inputs.PIPELINE in origin.inputs.checkouts
     is_risky = now == NOWHERE and (is_pipeline or difference.part.startswith(_REACH))
     return before == OPTION or (before == ENVIRONMENT and (not is_last or is_risky))
 
 
-def _is_foreign(difference: Difference, origin: Json) -> bool:
+def _is_foreign(difference: Difference, origin: Origin) -> bool:
     """Return whether a value of this checkout replaces one that the checkout has never had."""
     if difference.part == "image" and not is_same_commit(origin, difference.entry):  # a release has a new tag
         return False
@@ -211,14 +212,16 @@ def _is_foreign(difference: Difference, origin: Json) -> bool:
 def _was_changed_by_hand(difference: Difference, state: State, plan: Plan, kept: dict[str, Json]) -> bool:
     """Return whether the plan only restores what the last deployment gave, as after `swarm scale`."""
     change = plan.services[difference.service]
-    if change.name not in kept or not change.current or difference.entry["ID"] != state.history[-1]["ID"]:
+    if change.name not in kept or not change.current or difference.entry.id != state.history[-1].id:
         return False
     specs = (kept[change.name]["Spec"], change.current["Spec"], change.spec)
     given, running, planned = (read_settings(spec).get(difference.part) for spec in specs)
     return given == planned != running
 
 
-def _compare_values(desired: Desired, origin: Json, state: State, plan: Plan, read_kept: ReadKept) -> Iterator[Finding]:
+def _compare_values(
+    desired: Desired, origin: Origin, state: State, plan: Plan, read_kept: ReadKept
+) -> Iterator[Finding]:
     """Yield each input that differs, with all the parts that it changes."""
     places: dict[Finding, list[str]] = {}
     emptied = {it.subject for it in plan.findings if it.kind is EMPTIED and it.stops}
@@ -227,7 +230,7 @@ def _compare_values(desired: Desired, origin: Json, state: State, plan: Plan, re
         is_told = inputs.name_subject(difference.name) in emptied
         if is_told or not (reason := _explain_difference(difference, origin)):
             continue
-        if not kept and state.history[-1]["Kept"]:
+        if not kept and state.history[-1].kept:
             kept = read_kept(state.history[-1])
         if not _was_changed_by_hand(difference, state, plan, kept):
             places.setdefault(reason, []).append(f"the {difference.part} of {difference.service}")
@@ -235,7 +238,7 @@ def _compare_values(desired: Desired, origin: Json, state: State, plan: Plan, re
         yield replace(finding, fact=f"{finding.fact} {', '.join(dict.fromkeys(parts))}")
 
 
-def _choose_remedy(difference: Difference, origin: Json) -> str:
+def _choose_remedy(difference: Difference, origin: Origin) -> str:
     """Return the advice for a difference.
 
     `--for` keeps a stored variable out of the env files that have never had it."""
@@ -246,7 +249,7 @@ def _choose_remedy(difference: Difference, origin: Json) -> str:
         if inputs.is_env_name(path):
             return f"Run `swarm env import {path}` on a machine that has the correct file."
         return "Get the version of that file that was deployed."
-    if any(inputs.is_choice(it, name) for it in read_sources(origin)):
+    if any(inputs.is_choice(it, name) for it in origin.inputs.sources):
         return f"Give {name} the deployed value in .env or the environment; a stored variable cannot choose a path."
     command = f"swarm env set {variable} --for {file or '/dev/null'}"
     if not file and difference.before != CHECKOUT:
@@ -254,7 +257,7 @@ def _choose_remedy(difference: Difference, origin: Json) -> str:
     return f"Run `swarm env import {file or '.env'}` on a machine that has the correct file, or `{command}`."
 
 
-def _explain_difference(difference: Difference, origin: Json) -> Finding | None:
+def _explain_difference(difference: Difference, origin: Origin) -> Finding | None:
     name, subject, last = difference.name, inputs.name_subject(difference.name), _describe_entry(difference.entry)
     (variable, file), remedy = inputs.split_entry(name), _choose_remedy(difference, origin)
     if file and not inputs.is_variable(name):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources import repositories, volumes
+from ...resources.origins import Origin
 from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
@@ -26,9 +27,9 @@ def is_declared(mount: Json) -> bool:
     return mount["type"] == "volume" and bool(mount.get("source")) and "labels" in mount
 
 
-def check_project(desired: Desired, state: State, origin: Json) -> Iterator[Finding]:
+def check_project(desired: Desired, state: State, origin: Origin) -> Iterator[Finding]:
     """Yield a finding if the stack may be another project's."""
-    name, error = desired.name, origin.get("GitError")
+    name, error = desired.name, origin.git_error
     if mismatch := repositories.describe_mismatch(name, origin, state.history):
         fact = f"{mismatch}. These files take over the stack's services and data."
         if not repositories.is_known(repositories.choose_next_source(origin, state.history)):

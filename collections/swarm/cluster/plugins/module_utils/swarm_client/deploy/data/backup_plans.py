@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from ...api.answers import Json
+from ...resources.origins import Entry
 from ...resources.patch import labels_of, read
 from ...rules import keep_rules
 from ...rules.backup_choice import TOGETHER_LEVEL
@@ -144,9 +145,9 @@ def reject_stack_file_backups(desired: Desired) -> list[Finding]:
     return [Finding(INVALID, short, f"service {desired.to_full_name(short)}: {text}") for short in labelled]
 
 
-def list_finished_backups(entry: Json) -> list[Json]:
+def list_finished_backups(entry: Entry) -> list[Json]:
     """Return the finished backups of a history's entry."""
-    return [it for it in entry.get("Backups") or () if it.get("Snapshot")]
+    return [it for it in entry.backups if it.get("Snapshot")]
 
 
 def describe_backup(backup: Json) -> str:
@@ -156,15 +157,15 @@ def describe_backup(backup: Json) -> str:
 
 
 def advise_data_restore(
-    history: list[Json], number: int, volumes: Sequence[Json], services: Mapping[str, Json], level: int
+    history: list[Entry], number: int, volumes: Sequence[Json], services: Mapping[str, Json], level: int
 ) -> list[str]:
     """Explain how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
     the managed ones, and `services` those after the rollback, by name."""
-    first: dict[str, tuple[Json, Json]] = {}
-    for entry in (it for it in history if it["Number"] > number):
+    first: dict[str, tuple[Entry, Json]] = {}
+    for entry in (it for it in history if it.number > number):
         for backup in list_finished_backups(entry):
             first.setdefault(backup["Volume"], (entry, backup))
-    together: dict[str, list[tuple[Json, Json]]] = {}
+    together: dict[str, list[tuple[Entry, Json]]] = {}
     for entry, backup in first.values():
         together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))
     lines = []
@@ -172,7 +173,7 @@ def advise_data_restore(
         for entry, backup in members:
             moment = f"{backup['Snapshot']['Time'][:10]} {backup['Snapshot']['Time'][11:19]} UTC"
             lines.append(
-                f"Deployment {entry['Number']} made {describe_backup(backup)} before {backup['Before']}, at {moment}."
+                f"Deployment {entry.number} made {describe_backup(backup)} before {backup['Before']}, at {moment}."
             )
         lines += _list_restore_steps([backup for _entry, backup in members], volumes, services, level)
     return lines

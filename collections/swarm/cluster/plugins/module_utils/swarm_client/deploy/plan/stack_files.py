@@ -22,7 +22,7 @@ def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
     """Return the changes in the order in which they are sent."""
     plan = Plan(findings=[it.to_warning() for it in ownership.check_objects(desired, state)])
     # As with Docker, its name alone chooses the stack.
-    if "Source" in options.origin and (
+    if options.origin.source and (
         mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history)
     ):
         plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.")

@@ -65,7 +65,7 @@ class Rollout:
         self._due = dict(plan.services)
         self._restore_images, self._failovers = restore_images, client.count_failovers()
         self._earlier = progress.collect_ended_ids(state.tasks)
-        self._is_resumed = bool(state.history) and state.history[-1]["Result"] in ("running", "interrupted", "failed")
+        self._is_resumed = bool(state.history) and state.history[-1].result in ("running", "interrupted", "failed")
         self._settled: frozenset[str] = frozenset()
         self._watches: dict[str, Watch] = {}
         self._templates = {it: read(state.find_spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}

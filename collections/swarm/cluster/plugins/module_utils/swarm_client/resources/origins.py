@@ -1,0 +1,99 @@
+"""Where a deployment comes from: the `Origin` that project/origin.py reads, and the `Entry` that the history keeps."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+from ..api.answers import Json
+from .inputs import Inputs
+
+_ONLY = "(only "
+
+
+@dataclass(frozen=True)
+class Source:
+    """A project's git repository. A shallow clone has no roots, and a project outside of git has no remote either."""
+
+    remote: str = ""  # in one spelling
+    roots: tuple[str, ...] = ()  # the first commits
+    path: str = ""  # of the project in the repository
+
+
+@dataclass(frozen=True)
+class Lineage:
+    ancestors: tuple[str, ...] = ()  # the nearest ones
+    time: int = 0  # the committer's
+    branch: str = ""
+
+
+@dataclass(frozen=True)
+class Revision:
+    """What the history records of an origin."""
+
+    user: str = ""
+    commit: str = ""  # for display, such as "1a2b-dirty (only web)"
+    restores: int = 0  # of a rollback: the deployment's number
+    source: Source | None = None  # a new entry without one inherits it
+    lineage: Lineage = Lineage()
+    inputs: Inputs = field(default_factory=Inputs)
+
+    @property
+    def commit_id(self) -> str:
+        return self.commit.partition(_ONLY)[0].strip().removesuffix("-dirty")
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether it is a commit without changes."""
+        return bool(self.commit_id) and self.commit.split(" ")[0] == self.commit_id
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether it is about only some services."""
+        return _ONLY in self.commit
+
+
+@dataclass(frozen=True)
+class Origin(Revision):
+    """What this machine knows about the project that it deploys."""
+
+    files: Sequence[str] = ()  # the compose files and env files
+    uncommitted: Sequence[str] = ()  # what makes the commit dirty
+    committed: Sequence[str] = ()  # the files that were read and are as in the commit
+    nearby: Sequence[str] = ()  # the files that another deployment may have used as compose files
+    converted: Sequence[str] = ()  # the deployed files that have other line ends than in git
+    git_error: str = ""  # why git cannot read a repository that is there
+    remotes: Sequence[str] = ()
+    ancestors: Sequence[str] = ()  # the commit itself comes first
+    descendants: Sequence[str] = ()
+    others: Sequence[str] = ()  # commits that are known to be no descendants
+    rewritten: Sequence[str] = ()  # commits that the branch has had and dropped, as a rebase does
+    is_full: bool = False  # the clone is not shallow
+    complete_since: int | None = None  # of a full clone: `ancestors` has all that are newer
+    parents: dict[str, list[str]] = field(default_factory=dict)  # of the commits that a shallow clone has
+
+
+@dataclass(frozen=True)
+class Entry(Revision):
+    """A deployment in a stack's history. `Entry()` stands for none."""
+
+    id: str = ""
+    number: int = 0
+    created_at: str = ""
+    result: str = ""
+    kept: bool = False  # a rollback can restore it
+    images: tuple[str, ...] = ()
+    backups: tuple[Json, ...] = ()
+    evidence: dict[str, str] = field(default_factory=dict)  # by service: what its answer check has seen
+    allowed: dict[str, str] = field(default_factory=dict)  # the fact of each waived finding
+    json: Json = field(default_factory=dict)
+
+    def has_deployed(self, service: str) -> bool:
+        """Return whether it deployed this service from the files, and did not just record its existing spec."""
+        named = self.commit.partition(_ONLY)[2]
+        return not named.endswith(")") or service in named[:-1].split(", ")  # the cluster cuts a long list off
+
+
+def limit_origin(origin: Origin, services: list[str]) -> Origin:
+    """Mark the origin as a deployment of only these services, if any. Other services may run another commit."""
+    return replace(origin, commit=f"{origin.commit} {_ONLY}{', '.join(services)})".strip()) if services else origin

@@ -168,7 +168,7 @@ def test_ansible_finishes_the_move_and_copies_nothing_again(owner):
     file = str(owner.folder / "compose.yaml")
     task = {"swarm.cluster.swarm_stack": {"name": "shop", "mode": "compose", "file": file, "allow": ["move:shop"]}}
     playbook = owner.write("../move.yml", json.dumps([{"hosts": "host1", "gather_facts": False, "tasks": [task]}]))
-    play(str(playbook))
+    assert play(str(playbook)).changed == {"host1": 1}
     assert "shop.move" not in owner.manager.docker("config ls").out
     assert owner.compose("up -d", check=False).code != 0
 
@@ -178,6 +178,15 @@ def test_compose_cannot_delete_the_database_right_after_swarm_down(owner):
     owner.follow(down)
     owner.compose("down -v", check=False)
     owner.follow(*rest)
+
+
+def test_a_deployment_after_compose_down_stops_at_the_folders(owner):
+    owner.compose("stop && docker compose cp app:/state state && docker compose down")
+    outdated = owner.type(MOVE, code=1)
+    owner.type("swarm volume rm --yes shop.uploads shop_app.1.state")
+    for refusal in (outdated, owner.type(MOVE, code=1)):
+        assert "move-without:app:/uploads" in refusal and "move-without:app:/state" in refusal
+    owner.compose("create && docker compose cp state/. app:/state && docker compose up -d")
 
 
 def test_the_uninstall_leaves_the_shop_running(owner):

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from swarm_agent.model.service.container_labels import COPY
-from swarm_agent.system.engine import EngineHttp, EngineRefusal, refusal
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 
 from .errors import VolumeError
-from .holder import EMPTY_TAR, sleeper
+from .holder import remove_container, require_empty_image, sleeper
 
 _TARGET = "/original"
 
@@ -32,10 +32,7 @@ async def open_original(engine: EngineHttp, source: str, *, writable: bool = Fal
     body = sleeper(name, {}, [])
     body["HostConfig"]["Mounts"].append(mount)  # AutoRemove could delete an anonymous original
     await _remove_viewer(engine, name, name)  # an interrupted attempt may have left it
-    async with engine.open("POST", "/images/create", {"fromSrc": "-", "repo": name}, EMPTY_TAR) as reply:
-        answer = await reply.read()
-    if reply.status >= 400:
-        raise refusal(reply.status, answer)
+    await require_empty_image(engine, name)
     container = name
     try:
         await engine.ask("POST", "/containers/create", {"name": name}, body)
@@ -57,6 +54,6 @@ def _require_folder(folder: Path, source: str) -> None:
 
 async def _remove_viewer(engine: EngineHttp, container: str, image: str) -> None:
     with contextlib.suppress(EngineRefusal):
-        await engine.ask("DELETE", f"/containers/{container}", {"force": "1"})
+        await remove_container(engine, container)
     with contextlib.suppress(EngineRefusal):
         await engine.ask("DELETE", f"/images/{image}")

@@ -181,3 +181,11 @@ def test_any_later_start_of_a_container_outdates_the_copies():
 def test_a_database_comes_before_its_clients():
     groups = group_by_start([container(needs="db:service_healthy:false,gone"), container(service="db")])
     assert [[it.service for it in group] for group in groups] == [["db"], ["app"]]
+
+
+def test_without_containers_a_folder_is_trusted_only_if_it_was_imported_for_a_new_stack(tmp_path):
+    plan = Planned(tmp_path, {"volumes": ["./up:/u", "/state", "data:/d"]}).plan
+    imported = replace(EMPTY, volumes=[{"Name": "s.up"}])
+    states = EMPTY, imported, replace(imported, departed={"s_app": {}})
+    found = [{volume for *_, volume in checks.list_doubtful_folders(state, plan)} for state in states]
+    assert found == [{"s.up", "s_app.1.state"}, {"s_app.1.state"}, {"s.up", "s_app.1.state"}]

@@ -176,7 +176,7 @@ def _read_volume_hosts(access: Access, desired: Desired, state: State) -> dict[s
     names.update(it["source"] for given in desired.services.values() for it in given["mounts"] if "driver_config" in it)
     deployed = (mount for service in state.services.values() for mount in list_mounts(service["Spec"]))
     names.update(mount.get("Source", "") for mount in deployed if read(mount, "VolumeOptions.DriverConfig"))
-    return _locate_volumes(access, names)
+    return locate_volumes(access, names)
 
 
 def _read_volume_stacks(access: Access, desired: Desired, state: State) -> dict[str, str]:
@@ -184,7 +184,7 @@ def _read_volume_stacks(access: Access, desired: Desired, state: State) -> dict[
     declared = {it["source"] for given in desired.services.values() for it in given["mounts"] if is_declared(it)}
     fixed = {name for name in declared if not name.startswith((f"{desired.name}_", f"{desired.name}."))}
     found = {}
-    for name, hosts in _locate_volumes(access, fixed - {volume["Name"] for volume in state.volumes}).items():
+    for name, hosts in locate_volumes(access, fixed - {volume["Name"] for volume in state.volumes}).items():
         if stacks := {labels_of(host["Volume"]).get(NAMESPACE, "") for host in hosts if "Volume" in host} - {""}:
             found[name] = desired.name if desired.name in stacks else min(stacks)
     return found
@@ -196,11 +196,12 @@ def _find_unmanaged_data(access: Access, desired: Desired, state: State) -> froz
     for short, given in desired.services.items():
         if not desired.stack_file and BEFORE in given["labels"]:
             names |= User.from_service(short, desired.to_full_name(short), given, desired.steps[short]).names
-    found = _locate_volumes(access, names - {volume["Name"] for volume in state.volumes})
+    found = locate_volumes(access, names - {volume["Name"] for volume in state.volumes})
     return frozenset(name for name, hosts in found.items() if any("Volume" in host for host in hosts))
 
 
-def _locate_volumes(access: Access, names: set[str]) -> dict[str, list[Json]]:
+def locate_volumes(access: Access, names: set[str]) -> dict[str, list[Json]]:
+    """Return the answers of the hosts that have each volume, or that cannot tell."""
     found = {}
     for name in sorted(names):
         try:

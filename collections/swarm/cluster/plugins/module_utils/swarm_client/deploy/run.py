@@ -26,7 +26,7 @@ from ..resources.service import Services
 from ..resources.stack_variables import VariablesChanged, digest_variables, read_variables
 from ..rules.findings import Consent, Finding
 from ..rules.label_rules import IGNORED
-from .changes import BuildImage, Change, Plan
+from .changes import BuildImage, Change, Plan, Remove
 from .checking import find_contested_names, read_route_warnings
 from .checks import ancestry, machine
 from .data import folder_reading, writes
@@ -184,6 +184,7 @@ class Deployment:
             if self._move is None or not self._move.record.is_copied:
                 raise ClientError("another program has started the Compose project during the move")
             yield state, plan
+        self.outcome.done.append(Remove("Compose project", state.stack, {}))
 
     def _find_builder(self, frontend: Frontend) -> Builder:
         """Return the frontend's builder, within the limit of the host that builds now."""

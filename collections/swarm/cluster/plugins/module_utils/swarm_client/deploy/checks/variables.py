@@ -35,10 +35,11 @@ def review_variables(desired: Desired, plan: Plan) -> None:
 
 
 def _read_environment(spec: Json) -> dict[str, str]:
-    return _parse_environment(read(spec, f"{_CONTAINER}.Env"))
+    return parse_environment(read(spec, f"{_CONTAINER}.Env"))
 
 
-def _parse_environment(entries: list[str] | None) -> dict[str, str]:
+def parse_environment(entries: list[str] | None) -> dict[str, str]:
+    """Return the values of a spec's variables, by name."""
     return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or [])
 
 
@@ -51,7 +52,7 @@ def hide_values(plan: Plan, values: Mapping[str, str]) -> None:
         for option in change.after.keys() - set(_NAMING):
             old, new = change.before.get(option), change.after[option]
             if option == "env":
-                sides = _hide_entries(_parse_environment(old), _parse_environment(new), None)
+                sides = _hide_entries(parse_environment(old), parse_environment(new), None)
                 old, new = ([f"{name}={text}" for name, text in side.items()] for side in sides)
             else:
                 old, new = _hide_entries(old, new, None if option in _COMMANDS else values)

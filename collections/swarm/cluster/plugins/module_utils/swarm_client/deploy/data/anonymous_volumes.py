@@ -11,13 +11,18 @@ from .kept_folders import SCRATCH, clean_path
 from .writes import list_task_mounts
 
 
+def is_anonymous(mount: Json) -> bool:
+    """Return whether a container's volume has a name like those that the engine gives."""
+    return bool(re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")))
+
+
 def list_anonymous_folders(client: Client, service: Json, task: Json) -> list[str]:
     """Return the paths of a running task's writable anonymous volumes, except scratch folders. Raises ClientError."""
     scratch = {it.strip().rstrip("/") for it in labels_of(service).get(SCRATCH, "").split(",")}
     named = {clean_path(it["Target"]) for it in list_task_mounts(task["Spec"]) if it.get("Source")}  # or content
     found = []
     for mount in client.get(f"/containers/{task['ID']}/json").get("Mounts") or ():
-        is_anonymous = re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")) and mount["Destination"] not in named
-        if is_anonymous and mount.get("RW", True) and scratch.isdisjoint({"all", mount["Destination"]}):
+        is_unnamed = is_anonymous(mount) and mount["Destination"] not in named
+        if is_unnamed and mount.get("RW", True) and scratch.isdisjoint({"all", mount["Destination"]}):
             found.append(mount["Destination"])
     return found

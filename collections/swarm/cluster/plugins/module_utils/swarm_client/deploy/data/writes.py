@@ -35,13 +35,14 @@ def list_writable_content(template: Json | None) -> list[Json]:
     return [it for it in list_task_mounts(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
 
 
-def _is_inside(path: str, folder: str) -> bool:
+def is_inside(path: str, folder: str) -> bool:
+    """Return whether a path is the folder, or below it."""
     return f"{path}/".startswith(f"{clean_path(folder).rstrip('/')}/")
 
 
 def is_scratch(label: str, path: str) -> bool:
     """Return whether a value of the scratch label covers a file."""
-    return any(word == "all" or _is_inside(path, word) for word in map(str.strip, label.split(",")) if word)
+    return any(word == "all" or is_inside(path, word) for word in map(str.strip, label.split(",")) if word)
 
 
 def _ends_tasks(change: DeclareService) -> bool:
@@ -67,7 +68,7 @@ def describe_loss(service: str, tasks: list[Json], written: Mapping[str, list[st
         return ""
     first = written[writers[0]["ID"]][0]
     targets = [
-        mount["Target"] for mount in list_writable_content(writers[0]["Spec"]) if _is_inside(first, mount["Target"])
+        mount["Target"] for mount in list_writable_content(writers[0]["Spec"]) if is_inside(first, mount["Target"])
     ]
     files = "; ".join(f"{', '.join(written[task['ID']])} of task {task['ID']}" for task in writers)
     keeping = f"To keep them, label it `swarm.volumes.{MERGED}: {max(targets, key=len, default='PATH')}` and deploy."

@@ -10,10 +10,13 @@ from ...resources.survey import HostSurvey
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import CreateNetwork, Plan
+from ..checks.variables import parse_environment
+from ..data.kept_folders import FOLDER
+from ..data.project_folders import PATH, read_mount_labels
 from ..data.storage import read_fixed_host
-from ..desired import BRACES, Desired, Options
-from ..state import State, list_mounts
-from .mounts import DataPlan, is_inside, list_sent_files
+from ..desired import Desired, Options
+from ..state import SLOT, State, list_mounts
+from .mounts import DataPlan, is_part_of, list_sent_files
 from .project import PROJECT, Container, Files, Project
 from .record import Record
 
@@ -67,6 +70,30 @@ def warn_of_namesakes(name: str, hosts: list[HostSurvey]) -> Iterator[Finding]:
             yield Finding(MOVE, name, fact, "This deployment does not move it.").to_warning()
 
 
+def list_doubtful_folders(state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
+    """Yield the service, target and volume of each writable folder, unless it was imported for a first deployment."""
+    imported = set() if state.departed else {it["Name"] for it in state.volumes}
+    for short, change in plan.services.items():
+        for mount in list_mounts(change.spec):
+            volume = SLOT.sub("1", mount.get("Source", ""))
+            is_folder = mount.get("Type") == "volume" and read_mount_labels(mount).keys() & {PATH, FOLDER}
+            if is_folder and not mount.get("ReadOnly") and volume not in imported:
+                yield short, mount["Target"], volume
+
+
+def describe_lost_track(service: str, target: str, volume: str, hostname: str) -> Finding:
+    """Return the finding for a folder of a project whose containers are gone."""
+    fact = (
+        f"the stack takes the named volumes that Compose has left on {hostname}, but no container shows where "
+        f"{service} had its data in {target}, so volume {volume} may be empty or outdated"
+    )
+    remedy = (
+        f"Fill it with `swarm volume import {volume} FOLDER`; `docker volume ls --filter dangling=true` lists the "
+        "anonymous volumes. If the project has none, you can run `docker compose up -d`, and deploy again."
+    )
+    return Finding(LEFT, f"{service}:{target}", fact, remedy)
+
+
 def _list_new_networks(plan: Plan) -> set[str]:
     return {it.name for it in plan.changes if isinstance(it, CreateNetwork)}
 
@@ -108,15 +135,11 @@ def check_move(
     yield from _check_neighbours(plan, project, data)
 
 
-def _parse_variables(entries: list[str] | None) -> dict[str, str]:
-    return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or () if "=" in entry)
-
-
 def _compare_variables(container: Container, spec: Json) -> Iterator[Finding]:
-    old = _parse_variables(container.inspected["Config"]["Env"])
-    inherited = _parse_variables(read(container.image, "Config.Env"))
+    old = parse_environment([it for it in container.inspected["Config"]["Env"] or () if "=" in it])  # others are unset
+    inherited = parse_environment(read(container.image, "Config.Env"))
     new = {name: value for name, value in inherited.items() if name in old}
-    new |= _parse_variables(read(spec, "TaskTemplate.ContainerSpec.Env"))
+    new |= parse_environment(read(spec, "TaskTemplate.ContainerSpec.Env"))
     for name in sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
         change = "lose" if name not in new else "get the new" if name not in old else "get another value for the"
         fact = f"service {container.service} would {change} variable {name}"
@@ -137,7 +160,7 @@ def _compare_image(container: Container, desired: Desired, state: State, project
     """Compare a pulled image by its digest. Two builds always differ, so compare the versions that they declare."""
     service, old_id = container.service, container.inspected["Image"]
     if build := desired.steps[service]["build"]:
-        old, new = (_parse_variables(read(it, "Config.Env")) for it in (container.image, state.built.get(build)))
+        old, new = (parse_environment(read(it, "Config.Env")) for it in (container.image, state.built.get(build)))
         if changed := [it for it in old if it.endswith(("_VERSION", "_MAJOR")) and new.get(it, old[it]) != old[it]]:
             fact = f"the build of service {service} has another {', '.join(changed)} than the image of Compose"
             yield Finding(IMAGE, service, fact, "Pin its base image to the version that runs.")
@@ -191,7 +214,7 @@ def _check_neighbours(plan: Plan, project: Project, data: DataPlan) -> Iterator[
     for other in (it for it in project.others if not it["Names"][0].startswith("/swarm-")):  # the agent's own
         sources = [it.get("Name") or it.get("Source", "") for it in other["Mounts"] or ()]
         for volume, source in data.copies.items():
-            if any(is_inside(it, source) for it in sources):
+            if any(is_part_of(it, source) for it in sources):
                 fact = f"{_name_owner(other)} mounts {source}, but the stack will use its copy in volume {volume}"
                 remedy = "To keep sharing a folder, mount it by its absolute path."
                 yield Finding(NEIGHBOUR, _name_owner(other), fact, remedy)

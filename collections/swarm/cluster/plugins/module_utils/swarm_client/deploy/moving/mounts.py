@@ -8,23 +8,22 @@ from __future__ import annotations
 
 import base64
 import posixpath
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.service_values import mode_of
+from ...resources.stack_successors import is_system_path
 from ..changes import Plan
+from ..data.anonymous_volumes import is_anonymous
 from ..data.kept_folders import SCRATCH, clean_path
 from ..data.project_folders import PATH, read_mount_labels
 from ..data.storage import read_fixed_host
-from ..data.writes import is_scratch
+from ..data.writes import is_inside, is_scratch
 from ..desired import EMPTY, Desired
 from ..state import SLOT, list_mounts
 from .project import Container, Files, Project, name_source
-
-_NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run)(/.*)?|/etc/(localtime|timezone)|.*\.sock")
 
 
 @dataclass(frozen=True)
@@ -46,14 +45,9 @@ class DataPlan:
     left: list[LeftMount] = field(default_factory=list)
 
 
-def is_inside(path: str, folder: str) -> bool:
-    """Return whether a path is this folder or lies below it."""
-    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
-
-
-def is_anonymous(mount: Json) -> bool:
-    """Return whether the engine has named a container's volume."""
-    return bool(re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")))
+def is_part_of(source: str, other: str) -> bool:
+    """Return whether a source is the other one, or a path below it."""
+    return source == other or (other.startswith("/") and is_inside(source, other))
 
 
 def list_sent_files(desired: Desired) -> dict[str, dict[str, Files]]:
@@ -138,7 +132,7 @@ def _find_copy_source(mount: Json, successor: Json) -> str:
 
 def _is_temporary(mount: Json, spec: Json) -> bool:
     if mount["Type"] == "bind":
-        return bool(_NO_DATA.fullmatch(mount["Source"]))
+        return is_system_path(mount["Source"])
     if not spec or not is_anonymous(mount):
         return False
     return mode_of(spec).endswith("-job") or is_scratch(labels_of(spec).get(SCRATCH, ""), mount["Destination"])
@@ -151,7 +145,7 @@ def _explain_absence(mount: Json, successor: Json, data: DataPlan) -> str:
         return "" if is_copied else f"the service mounts {successor['Source']} there, which cannot get a copy of it"
     if successor:
         return "the service has only this machine's files there, or an empty folder"
-    is_elsewhere = any(is_inside(name_source(mount), it) for it in {*data.in_place, *data.copies.values()} - {"/"})
+    is_elsewhere = any(is_part_of(name_source(mount), it) for it in {*data.in_place, *data.copies.values()} - {"/"})
     return "the stack does not mount it" if mount["RW"] and not is_elsewhere else ""
 
 

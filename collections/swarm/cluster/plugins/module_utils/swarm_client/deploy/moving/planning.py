@@ -6,17 +6,21 @@ from dataclasses import replace
 
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.reading import Access
+from ...resources.patch import labels_of
 from ...resources.survey import HostSurvey
 from ..changes import Plan
 from ..data import merges
+from ..data.anonymous_volumes import is_anonymous
 from ..desired import Desired, Options
 from ..plan.planning import make_plan
+from ..reading import locate_volumes
 from ..state import State, VolumeFiles
 from . import checks
 from .host import ComposeHost, NodeClient
-from .mounts import DataPlan, is_anonymous, list_sent_files, plan_data
+from .mounts import DataPlan, list_sent_files, plan_data
 from .move import Move
-from .project import Project
+from .project import PROJECT, Project
 from .record import Record, RecordStore
 
 
@@ -27,6 +31,8 @@ def plan_with_move(client: Client, desired: Desired, state: State, options: Opti
     record = RecordStore(client, desired.name).read() if may_be_moving else None
     if record:
         hosts += [it for it in state.survey if it.node_id == record.node and it not in hosts]
+    if may_be_moving and not hosts:
+        return state, _plan_without_containers(client, desired, state, options), None
     if not hosts or desired.stack_file or (state.services and not (record and record.is_copied)):
         return state, _plan_beside(desired, state, options, hosts), None
     if obstacle := checks.find_obstacle(desired, options, hosts):
@@ -62,6 +68,18 @@ def _has_project(host: HostSurvey, name: str) -> bool:
 def _plan_beside(desired: Desired, state: State, options: Options, hosts: list[HostSurvey]) -> Plan:
     plan = make_plan(desired, state, options)
     plan.findings += checks.warn_of_namesakes(desired.name, hosts)
+    return plan
+
+
+def _plan_without_containers(client: Client, desired: Desired, state: State, options: Options) -> Plan:
+    """Plan a new stack. After `docker compose down`, it would find the named volumes but none of the folders."""
+    plan = make_plan(desired, state, options)
+    folders = list(checks.list_doubtful_folders(state, plan))
+    named = {name for step in desired.steps.values() for name in step["volumes"]} - {it[2] for it in folders}
+    unmanaged = named - {it["Name"] for it in state.volumes} if folders else set()
+    for answers in locate_volumes(Access(client, options.lenient, options.timeout), unmanaged).values():
+        for host in (it for it in answers if labels_of(it.get("Volume", {})).get(PROJECT) == desired.name):
+            plan.findings += [checks.describe_lost_track(*folder, host["Hostname"]) for folder in folders]
     return plan
 
 

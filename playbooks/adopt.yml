@@ -8,8 +8,9 @@
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_file=swarm.vault -e swarm_adopt_apply=true --ask-vault-pass
 # See docs/how-to/from-swarm.md.
 - name: Check the source
-  hosts: localhost
-  connection: local
+  hosts: all:localhost  # whatever --limit leaves
+  run_once: true
+  any_errors_fatal: true
   gather_facts: false
   roles:
     - role: swarm
@@ -21,6 +22,14 @@
           - swarm_adopt_from in ['', 'localhost'] + groups['all']
         fail_msg: >-
           Set swarm_adopt_from to a manager of the Docker Swarm that is in the inventory, or swarm_adopt_file to an export.
+        quiet: true
+
+    - name: Check that the run has its hosts
+      ansible.builtin.assert:
+        that:
+          - swarm_adopt_from in [''] + ansible_play_hosts_all
+          - swarm_adopt_save | length > 0 or groups['managers'] | default([]) | intersect(ansible_play_hosts_all) | length > 0
+        fail_msg: The inventory and --limit must include swarm_adopt_from and, for an import, a host of the group managers.
         quiet: true
 
     - name: Check that a run either saves or imports

@@ -23,7 +23,7 @@ ONCE = "--constraint node.role==manager --mount source=runs,target=/runs alpine 
 SERVICES = {
     "shop_db": "--network back --constraint node.hostname==host2 --mount source=rows,target=/data --secret key "
     f'--stop-signal TERM --stop-grace-period 60s alpine sh -c "{STORE}"',
-    "web": "--network back --publish 8080:80 --constraint node.id==FIRST alpine httpd -f",
+    "web": "--env TOKEN=hunter2 --network back --publish 8080:80 --constraint node.id==FIRST alpine httpd -f",
     "slots": "--replicas 2 --mount source=slot{{.Task.Slot}},target=/data alpine sleep 1d",
     "exporter": "--mode global --network host --constraint node.labels.disk==ssd alpine sleep 1d",
     "migrate": f"--mode replicated-job --secret pin {ONCE}",
@@ -118,6 +118,8 @@ def test_the_switch_keeps_data_and_secrets_and_repeats_no_job(lab: Lab, follow: 
     assert second.address in exec_in(second, "exporter", "ip address")
     assert set(first.docker("service ls --format {{.Name}}").lines) == set(SERVICES)
     assert {host.name: host.engine("volume ls -q --filter name=slot").lines for host in lab} == slots
+    journal = first.exec("journalctl").out
+    assert "swarm_ready" in journal and "hunter2" not in journal and KEY not in journal
     assert count_runs(lab) == 2
     first.docker("service scale --detach migrate=1")
     eventually(lambda: count_runs(lab) == 3)

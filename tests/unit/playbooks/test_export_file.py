@@ -7,9 +7,12 @@ import json
 import sys
 from pathlib import Path
 
+import pytest
+
 from swarm_agent.model.objects import Secret, Service
 from tests.support.labkit import ROOT, run
 from tests.unit.api.kit import http_engine, open_door
+from tests.unit.playbooks.conftest import Fleet
 
 PLAYBOOK = """
 - hosts: localhost
@@ -49,6 +52,21 @@ PLAYBOOK = """
           - not partial.complete
           - whole.complete and whole.actions == ['created service web']
 """
+
+
+@pytest.mark.parametrize(
+    ("variables", "limit", "said"),
+    [
+        ("swarm_adopt_file=f swarm_adopt_apply=true", "worker", "--limit"),
+        ("swarm_adopt_from=worker swarm_adopt_save=f", "manager", "--limit"),
+        ("swarm_adopt_from=typo swarm_adopt_save=f", "all", "in the inventory"),
+    ],
+)
+def test_a_run_that_would_do_nothing_fails(fleet: Fleet, variables: str, limit: str, said: str) -> None:
+    fleet.add("manager", member=True)
+    fleet.add("worker", "workers", member=True)
+    done = fleet.play("playbooks/adopt.yml", "-e", variables, "--limit", limit)
+    assert done.code != 0 and said in done.text, done.text
 
 
 async def test_an_export_file_is_encrypted_and_imports_exact_secrets(tmp_path: Path) -> None:

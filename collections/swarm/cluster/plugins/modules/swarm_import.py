@@ -367,8 +367,15 @@ class Import(Declaration):
             self.note(f"created service {name}", {}, {f"service {name}": image})
 
 
+class UnloggedModule(AnsibleModule):
+    """An export has variables and configs. With `no_log`, Ansible would also mask each of its names in the result."""
+
+    def log(self, msg, log_args=None):
+        """Write nothing to the host's journal."""
+
+
 def main():
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             **CONNECTION_SPEC,
             **REGISTRY_SPEC,

@@ -20,7 +20,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | the causes and grace periods of backups; restores of several volumes; reads from backups |
 | | | state backups after changes; append-only off-site keys; the history of variables |
 | | | maintenance mode, error pages and compression |
-| 7 | 0.9 | the foreign writers of volumes |
+| 7 | 0.9 | the foreign writers of volumes; the allowed findings of deployments |
 """
 
 from __future__ import annotations

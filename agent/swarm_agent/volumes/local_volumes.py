@@ -79,7 +79,8 @@ class LocalVolumes:
         self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
         self._sizes = Sizes(self._wake.set)
         self._holder = HolderContainer(self.engine)
-        self._foreign = ForeignWatch(self.engine, lambda: self.owned, self._wake.set, self._hold_idle)
+        self._marked: set[str] = set()  # the volumes that this host owns, or has owned
+        self._foreign = ForeignWatch(self.engine, lambda: self._marked, self._wake.set, self._hold_idle)
         self._use_changed = asyncio.Event()
         self._pruning = asyncio.Lock()
         self._scratch: set[str] = set()  # the folders in use
@@ -88,8 +89,6 @@ class LocalVolumes:
     def order(self, orders: VolumeOrders) -> None:
         if (orders.own, orders.send) != (self._orders.own, self._orders.send) or not self._loops:
             self._use_changed.set()
-        if _names(orders.own) != self.owned:
-            self._foreign.wake()
         self._orders = orders
         self._wake.set()
         if not self._loops:
@@ -349,6 +348,9 @@ class LocalVolumes:
                 if name not in errors and (error := await self._attempt(orders, name, step)):
                     errors[name] = error
             held = await self._holdings(ownership.store)
+        if (marked := {name for name, it in held.items() if it.marker is not None}) != self._marked:
+            self._marked = marked
+            self._foreign.wake()
         if orders != self._orders:
             return False
         try:

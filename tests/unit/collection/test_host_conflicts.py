@@ -1,9 +1,9 @@
 """A plan takes no port, volume or network name from something outside the cluster."""
 
+import asyncio
 import os
 import socket
 from dataclasses import replace
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -13,14 +13,16 @@ from swarm_agent.api.surveys import SurveyQuestion
 from swarm_agent.model.host import survey as agent
 from swarm_agent.system.listeners import find_listeners
 from swarm_client.api.answers import parse_answer
+from swarm_client.api.client import Client
 from swarm_client.deploy.changes import CreateNetwork, DeclareService, Plan
 from swarm_client.deploy.checks.hosts_in_use import check_hosts
+from swarm_client.deploy.moving.checks import MOVE
 from swarm_client.deploy.state import State
 from swarm_client.resources.stack import NAMESPACE
-from swarm_client.resources.survey import Container, HostSurvey, Listener, Mount, Network, Port
-from swarm_client.rules.findings import Finding, Severity
+from swarm_client.resources.survey import Container, HostSurvey, Listener, Mount, Network, Port, survey_hosts
+from swarm_client.rules.findings import Finding
+from tests.unit.api.kit import NODE_ID
 
-MOVE = SimpleNamespace(name="move", severity=Severity.CONSENT)
 HOST = HostSurvey("n1", "host1")
 NODE = {"ID": "n1", "Description": {"Hostname": "host1"}, "Spec": {}}
 WRITER = Container(name="old", state="running", has_run=True, mounts=(Mount("volume", "data1", is_writable=True),))
@@ -111,6 +113,13 @@ def test_a_key_learns_the_conflicts_and_nothing_else():
     assert "private" not in str(shown)
     found = check(parse_answer(HostSurvey, shown))
     assert found == ["consent port:81", "consent writer:data1", "error network:shop_default"]
+
+
+async def test_a_survey_takes_any_number_of_ports_and_slots(swarm):
+    swarm.node.engines[NODE_ID] = swarm.path
+    volumes, ports = [f"shop_data{it}" for it in range(5000)], [f"{it}/udp" for it in range(10_000, 40_000)]
+    [host] = await asyncio.to_thread(survey_hosts, Client(swarm.path), "shop", volumes, ports, ["bridge", "host"])
+    assert (host.error, [it.name for it in host.networks]) == ("", ["bridge", "host"])
 
 
 def test_a_listener_is_found_with_its_address_and_process():

@@ -30,7 +30,7 @@ async def test_the_problem_names_the_container_and_its_host(writer, severity):
 
 
 def test_the_only_writer_of_a_volume_without_services_is_no_problem():
-    assert find_problems(VolumeInfo(writers=[ForeignWriter("db", runs=True)])) == []
+    assert find_problems(VolumeInfo(writers={"host2": [ForeignWriter("db", runs=True)]})) == []
 
 
 def test_writers_are_stored_from_their_level_on_and_are_limited():

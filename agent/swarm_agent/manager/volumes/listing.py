@@ -11,7 +11,7 @@ from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.volume.volume_api import CopyInfo, MoveInfo, VolumeInfo
-from swarm_agent.model.volume.volume_messages import MarkerState
+from swarm_agent.model.volume.volume_messages import ForeignWriter, MarkerState
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeMove, VolumeState
 from swarm_agent.store.view import Reader
 
@@ -47,8 +47,14 @@ def describe(view: Reader, volume: Volume, services: Sequence[Service] | None = 
         failed_arrival=volume.failed_arrival,
         stack=volume.labels.get(STACK, ""),
         data_generation=volume.descends_from or volume.generation,
-        writers=found.writers if found is not None else [],
+        writers=dict(_list_writers(view, volume)),
     )
+
+
+def _list_writers(view: Reader, volume: Volume) -> Iterator[tuple[str, list[ForeignWriter]]]:
+    for host in view.find(HostVolumes, volume=volume.name):
+        if (found := found_on(view, host.id, volume.name)) is not None and found.writers:
+            yield hostname(view, host.id), found.writers
 
 
 def _advise_without_backups(view: Reader, volume: Volume) -> str:

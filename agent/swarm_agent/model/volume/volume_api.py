@@ -98,7 +98,7 @@ class VolumeInfo(Object, frozen=True):
     offsite: OffsiteInfo | None = None  # None if the off-site copy does not cover it
     stack: str = ""  # that created it
     data_generation: int = 0  # the generation in which its data began; a restore or an import raises it, a move not
-    writers: list[ForeignWriter] = []
+    writers: dict[str, list[ForeignWriter]] = {}  # by hostname: the owner's, or a former owner's
 
 
 class MoveRequest(Object, frozen=True):

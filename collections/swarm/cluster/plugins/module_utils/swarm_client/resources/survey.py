@@ -6,12 +6,15 @@ An access key gets the conflicts without the names, ids, images and paths of oth
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from urllib.parse import quote_plus
 
 from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError
 from ..api.reading import Access
+
+QUERY_BYTES = 128 * 1024  # half of the largest head that an agent accepts
 
 
 @dataclass(frozen=True)
@@ -97,8 +100,26 @@ def survey_hosts(
     """Return the Compose project of the stack's name, and whatever has these volumes, ports (as 80/tcp) or networks.
 
     A manager before 0.9 gives no hosts."""
-    lists = {"volumes": volumes, "ports": ports, "networks": networks}
-    query = {key: ",".join(sorted(names)) for key, names in lists.items()}
+    lists = {"volumes": sorted(volumes), "ports": sorted(ports), "networks": sorted(networks)}
+    parts = 1 + len(quote_plus(str(lists))) // QUERY_BYTES
+    hosts: dict[str, HostSurvey] = {}
+    for part in range(parts):
+        for host in _ask_hosts(client, stack, {key: ",".join(names[part::parts]) for key, names in lists.items()}):
+            hosts[host.node_id] = _merge_answers(hosts.get(host.node_id, host), host)
+    return tuple(hosts.values())
+
+
+def _merge_answers(first: HostSurvey, second: HostSurvey) -> HostSurvey:
+    return replace(
+        first,
+        error=first.error or second.error,
+        containers=tuple(dict.fromkeys(first.containers + second.containers)),
+        listeners=tuple(dict.fromkeys(first.listeners + second.listeners)),
+        networks=tuple(dict.fromkeys(first.networks + second.networks)),
+    )
+
+
+def _ask_hosts(client: Client, stack: str, query: dict[str, str]) -> tuple[HostSurvey, ...]:
     try:
         found = client.get(f"/swarm-agent/v1/surveys/{stack}", **query)
     except ApiError as error:

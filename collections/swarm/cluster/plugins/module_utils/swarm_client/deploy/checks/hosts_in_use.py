@@ -19,13 +19,13 @@ from ..changes import CreateNetwork, Plan
 from ..state import SLOT, State, list_mounts
 from ..traffic.public_ports import list_port_addresses
 
-PORT = Kind("port", Severity.CONSENT, "a port", "A container or a program of a host serves a newly published port.")
+PORT = Kind("port", Severity.CONSENT, "the port", "A container or a program of a host serves a newly published port.")
 WRITER = Kind(
-    "writer", Severity.CONSENT, "a volume", "A container outside the cluster writes to a volume that the stack gains."
+    "writer", Severity.CONSENT, "the volume", "A container outside the cluster writes to a volume that the stack gains."
 )
-COPY = Kind("copy", Severity.ERROR, "a service", "A container outside the cluster runs the service on its data.")
-NETWORK = Kind("network", Severity.ERROR, "a network", "The manager's engine has a network of a new network's name.")
-UNSEEN = Kind("unseen-host", Severity.WARNING, "a host", "A host cannot tell what uses the new ports and volumes.")
+COPY = Kind("copy", Severity.ERROR, "the service", "A container outside the cluster runs the service on its data.")
+NETWORK = Kind("network", Severity.ERROR, "the network", "The manager's engine has a network of a new network's name.")
+UNSEEN = Kind("unseen-host", Severity.WARNING, "the host", "A host cannot tell what uses the new ports and volumes.")
 
 
 @dataclass(frozen=True)

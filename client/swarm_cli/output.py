@@ -6,15 +6,14 @@ import json
 import os
 import re
 import shutil
-import sys
 import time
 from collections.abc import Iterable, Sequence
 from typing import TextIO
 
-from swarm_client.api.errors import ClientError
 from swarm_client.deploy import progress
 from swarm_client.deploy.progress import Status
 
+from .questions import ask_consent
 from .table import TextTable
 from .table import harmless as harmless
 
@@ -26,7 +25,7 @@ QUIET_SECONDS = 30  # between other lines about a service, without a terminal
 _SPINNER = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 
 
-def _is_terminal(stream: TextIO) -> bool:
+def is_terminal(stream: TextIO) -> bool:
     return stream.isatty() and os.environ.get("TERM") != "dumb"
 
 
@@ -48,7 +47,7 @@ class Output:
     @property
     def is_terminal(self) -> bool:
         """Whether somebody watches. Otherwise the text ends in a log, which should be short."""
-        return _is_terminal(self._out)
+        return is_terminal(self._out)
 
     def relay(self, data: bytes) -> None:
         """Pass on what another program has drawn for the terminal."""
@@ -58,7 +57,7 @@ class Output:
     def _print(self, stream: TextIO, text: str, colour: str = "", rest: str = "") -> None:
         text, rest = (harmless(it).encode(stream.encoding, "replace").decode(stream.encoding) for it in (text, rest))
         self._drawn = 0  # the next table of services must not overwrite this line
-        coloured = colour and _is_terminal(stream) and not os.environ.get("NO_COLOR")
+        coloured = colour and is_terminal(stream) and not os.environ.get("NO_COLOR")
         print(f"\x1b[{colour}m{text}\x1b[0m" if coloured else text, rest, sep="", file=stream, flush=True)
 
     def heading(self, text: str) -> None:
@@ -92,15 +91,7 @@ class Output:
 
     def confirm(self, question: str, given: bool) -> None:
         """Raise ClientError unless the user agrees, or has done so with --yes."""
-        if given:
-            return
-        if not sys.stdin.isatty():
-            raise ClientError(
-                "nothing was changed", remedy="there is no terminal to ask for confirmation; confirm with --yes"
-            )
-        print(f"{question} [y/N] ", end="", file=self._errors, flush=True)
-        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-            raise ClientError("nothing was changed")
+        ask_consent(question, given=given, stream=self._errors)
 
     def aside(self, text: str) -> None:
         """Tell the user something that does not belong into a pipe."""

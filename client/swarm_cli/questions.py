@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from typing import TextIO
 
 from swarm_client.api.errors import ClientError
 from swarm_client.rules.findings import Consent, Finding
@@ -39,6 +40,22 @@ def _ask(*lines: str) -> bool:
 def ask_on_terminal(question: str, yes: bool) -> None:
     """Ask a person, and raise ClientError unless the answer is yes."""
     if not yes and is_attended() and not _ask(question):
+        raise ClientError("nothing was changed")
+
+
+def require_terminal() -> None:
+    if not sys.stdin.isatty():
+        remedy = "there is no terminal to ask for confirmation; confirm with --yes"
+        raise ClientError("nothing was changed", remedy=remedy)
+
+
+def ask_consent(question: str, *, given: bool, stream: TextIO | None = None) -> None:
+    """Raise ClientError unless the user agrees. Unlike `ask_on_terminal`, this stops a script that lacks --yes."""
+    if given:
+        return
+    require_terminal()
+    print(f"{question} [y/N] ", end="", file=stream, flush=True)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise ClientError("nothing was changed")
 
 

@@ -6,6 +6,7 @@ import argparse
 
 from rich.console import Console
 
+from swarm_cli.questions import ask_consent
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.answers import Json
@@ -21,7 +22,6 @@ from swarm_client.rules.keep_rules import GRACE_DAYS, describe_keep
 from swarm_client.rules.words import format_count, format_size, format_stamp
 
 from . import recover
-from .console import ask_consent
 from .retention_text import describe_expiry, describe_former_keep
 from .volume_text import age, await_tasks, place
 

@@ -12,6 +12,7 @@ import time
 
 from rich.console import Console
 
+from swarm_cli.questions import ask_consent, require_terminal
 from swarm_cli.table import harmless
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.answers import Json
@@ -23,7 +24,7 @@ from swarm_client.rules import backup_choice
 from swarm_client.rules.words import format_size, format_stamp
 
 from . import fetched_files
-from .console import ask_consent, console_for
+from .console import console_for
 from .local_archives import PIPE
 from .volume_text import await_tasks
 
@@ -169,10 +170,7 @@ def copy_backup(client: Client, console: Console, source: str, target: str, snap
 
 def _ask_for_name(target: str) -> None:
     """Ask for the target without naming it. A user who has swapped the volumes types the one that they mean."""
-    if not sys.stdin.isatty():
-        raise ClientError(
-            "nothing was changed", remedy="there is no terminal to ask for confirmation; confirm with --yes"
-        )
+    require_terminal()
     with contextlib.suppress(EOFError):
         if input("Type the name of the volume whose data you want to replace: ").strip() == target:
             return

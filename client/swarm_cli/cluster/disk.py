@@ -12,6 +12,7 @@ from collections import Counter, defaultdict
 
 from rich.console import Console
 
+from swarm_cli.questions import ask_consent
 from swarm_cli.table import TextTable, harmless
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.answers import Json
@@ -19,8 +20,6 @@ from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.operations import disks
 from swarm_client.rules.words import format_count, format_size, format_stamp, join_names
-
-from .console import ask_consent
 
 
 def add_commands(commands: Commands) -> None:

@@ -56,7 +56,7 @@ def sharing(client: Client, console: Console, state: str) -> None:
 
 
 def ls(client: Client, console: Console, image: str, as_json: bool) -> None:
-    found = image_copies.list_images(client, image)
+    found = image_copies.list_image_hosts(client, image)
     if as_json:
         console.print_json(data=found)
     else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from rich.console import Console
 
+from swarm_cli.questions import ask_consent
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
@@ -13,7 +14,6 @@ from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_count
 
-from .console import ask_consent
 from .volume_text import await_tasks
 
 

@@ -20,6 +20,7 @@ from swarm_agent.model.levels import V0_6
 from swarm_agent.model.volume.volume_api import Unpacked, VolumeInfo
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volumes import VolumeState
+from swarm_cli.questions import ask_consent
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.answers import Json
 from swarm_client.api.client import PIECE, Client, join_path
@@ -31,7 +32,7 @@ from swarm_client.rules import backup_choice
 from swarm_client.rules.words import format_size
 
 from . import local_archives, placeholders
-from .console import ask_consent, console_for
+from .console import console_for
 from .volume_text import await_tasks
 
 SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it copies or syncs a large volume

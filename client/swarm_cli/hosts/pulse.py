@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import shutil
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 
-from swarm_cli.output import Output, harmless
+from swarm_cli.output import Output, harmless, is_terminal
 
 SILENCE = 7  # seconds without a line; the rest of ten is for a busy machine
 _LOOK = 0.5  # seconds between two looks at the clock
@@ -31,14 +30,14 @@ class Pulse:
 
     def busy(self, text: str) -> None:
         """Say what runs now. Call it about twice a second."""
-        if _is_terminal():
+        if is_terminal(sys.stdout):
             _replace_line(self._timed(f"{text} ..."))
         elif self._clock() - self._spoke >= SILENCE:
             self.done(f"{text} ...")
 
     def clear(self) -> None:
         """Free the terminal's last line for other output."""
-        if _is_terminal():
+        if is_terminal(sys.stdout):
             _replace_line("")
 
     @contextlib.contextmanager
@@ -65,10 +64,6 @@ class Pulse:
 
     def _timed(self, text: str) -> str:
         return f"{self._clock() - self._begun:4.0f}s  {text}"
-
-
-def _is_terminal() -> bool:
-    return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
 def _replace_line(text: str) -> None:

@@ -143,7 +143,7 @@ def pip(verb, *options):  # a wheel that somebody else takes half a second to fe
     folder.mkdir(exist_ok=True)
     time.sleep(0.5)
     with zipfile.ZipFile(folder / "a.whl", "w") as wheel:
-        wheel.writestr(f"{verb}.py", "")
+        wheel.writestr(f"swarm_agent/{verb}.py", "")
 
 package.pip = pip
 print(package.build(pathlib.Path(sys.argv[2]), "3.99", "x86_64")[0])

@@ -17,7 +17,7 @@ from .nodes import Node
 from .objects import Objects
 from .placeholders import describe_placeholders
 from .project import Project, add_default_context
-from .request import CLUSTER, SHELL
+from .request import CLUSTER, SHELL, read_local_file
 from .shapes import is_url
 from .variables import substitute_variables
 from .yaml_text import decode_text
@@ -135,17 +135,12 @@ def _read_context(build: Node) -> Context:
     path = os.path.normpath(os.path.join(folder, build.get("dockerfile") or "Dockerfile"))
     if not build["dockerfile"] and not os.path.exists(path) and os.path.exists(os.path.join(folder, "dockerfile")):
         path = os.path.join(folder, "dockerfile")
-    recipe = build.get("dockerfile_inline", "").encode() or _read_file(path)
+    recipe = build.get("dockerfile_inline", "").encode() or read_local_file(path)
     is_inside = path.startswith(os.path.join(folder, "")) and not build["dockerfile_inline"]
     ignore = next(filter(os.path.isfile, (f"{path}.dockerignore", os.path.join(folder, ".dockerignore"))), None)
-    rules = parse_ignore_rules(decode_text(_read_file(ignore), ignore)) if ignore else []
+    rules = parse_ignore_rules(decode_text(read_local_file(ignore), ignore)) if ignore else []
     name = os.path.relpath(path, folder) if is_inside else OWN_DOCKERFILE
     return Context(folder, name, recipe, rules, "" if build["dockerfile_inline"] else path)
-
-
-def _read_file(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def _list_arguments(build: Node, objects: Objects) -> list[str]:

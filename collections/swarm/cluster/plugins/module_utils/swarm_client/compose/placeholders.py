@@ -7,6 +7,7 @@ import os
 import re
 import stat
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 
 _POINTER = b"version https://git-lfs.github.com/spec/"
 _POINTER_SIZES = range(120, 150)  # bytes: that line, a hash and a size
@@ -25,7 +26,9 @@ def describe_placeholders(folder: str, paths: Sequence[str], start: str) -> Iter
             name = os.path.relpath(full, start)
             yield name, f"{name} is a submodule that is not fetched. Run `git submodule update --init --recursive`"
         elif (
-            stat.S_ISREG(status.st_mode) and status.st_size in _POINTER_SIZES and _read_file(full).startswith(_POINTER)
+            stat.S_ISREG(status.st_mode)
+            and status.st_size in _POINTER_SIZES
+            and Path(full).read_bytes().startswith(_POINTER)
         ):
             pointers.append(os.path.relpath(full, start))
     if pointers:
@@ -45,10 +48,5 @@ def _is_empty_submodule(folder: str, submodules_of: Callable[[str], set[str]]) -
 
 def _list_submodules(folder: str) -> set[str]:
     listing = os.path.join(folder, ".gitmodules")
-    text = os.fsdecode(_read_file(listing)) if os.path.isfile(listing) else ""
+    text = os.fsdecode(Path(listing).read_bytes()) if os.path.isfile(listing) else ""
     return {os.path.normpath(os.path.join(folder, it)) for it in re.findall(r'(?m)^\s*path\s*=\s*"?(.*?)"?\s*$', text)}
-
-
-def _read_file(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()

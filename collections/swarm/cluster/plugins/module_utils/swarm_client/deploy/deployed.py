@@ -87,16 +87,17 @@ def is_one_shot(service: Json, state: State) -> bool:
     return progress.runs_once(service) or (is_done and "running" not in states)
 
 
+def find_failed_services(state: State) -> set[str]:
+    outcomes = {name: progress.judge_outcome(it, state.list_tasks(it)) for name, it in state.services.items()}
+    return {state.to_short_name(name) for name, outcome in outcomes.items() if outcome == progress.FAILED}
+
+
 def plan_restart(state: State, names: Iterable[str]) -> Plan:
     """Plan new tasks for these services. Without names, skip one-shot services, so that no migration runs again."""
     chosen = list(names) or [name for name, service in state.services.items() if not is_one_shot(service, state)]
     specs = {state.to_short_name(name): state.services[name]["Spec"] for name in chosen}
     plan = Plan(needs=order_dependencies(specs, collect_specs(state)))
-    outcomes = {
-        state.to_short_name(name): progress.judge_outcome(it, state.list_tasks(it))
-        for name, it in state.services.items()
-    }
-    failed = {short for short, it in outcomes.items() if it == progress.FAILED and short not in plan.needs}
+    failed = find_failed_services(state).difference(plan.needs)
     for short in plan.needs:
         service = state.services[state.to_full_name(short)]
         # A newer version's failed migration must not hold back the version that runs.

@@ -11,6 +11,7 @@ from ..api.client import Client
 from ..api.errors import ApiError
 from ..api.reading import Access
 from ..resources import history, networks, patch, volumes
+from ..resources.image_copies import list_image_hosts
 from ..resources.patch import labels_of, read, write
 from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import IMAGE, PLATFORMS, Services
@@ -32,7 +33,6 @@ from .image.images import (
     choose_reference,
     collect_images,
     list_declared_folders,
-    list_image_hosts,
     query_each,
 )
 from .state import LEVEL, Image, State, list_mounts, make_stack_filter, name_repository

@@ -17,7 +17,14 @@ from ..rules.findings import Finding
 from . import progress
 from .changes import INVALID, TWO_WRITERS, DeclareService, Plan
 from .data.backup_plans import COMMAND
-from .deployed import collect_specs, drop_job_dependencies, is_one_shot, order_dependencies, parse_dependencies
+from .deployed import (
+    collect_specs,
+    drop_job_dependencies,
+    find_failed_services,
+    is_one_shot,
+    order_dependencies,
+    parse_dependencies,
+)
 from .state import SLOT, State, list_mounts
 
 REPLICAS = "Mode.Replicated.Replicas"
@@ -63,11 +70,7 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
     """Plan to give each service its count. `deployed` has the specs of the last kept deployment."""
     specs = collect_specs(state)
     plan = Plan(needs=order_dependencies({short: specs[short] for short in counts}, specs))
-    outcomes = {
-        state.to_short_name(name): progress.judge_outcome(it, state.list_tasks(it))
-        for name, it in state.services.items()
-    }
-    failed = {short for short, outcome in outcomes.items() if outcome == progress.FAILED and short not in counts}
+    failed = find_failed_services(state).difference(counts)
     for short in plan.needs:
         name, spec, count = state.to_full_name(short), specs[short], counts[short]
         present, service = read_replicas(spec), state.services[name]

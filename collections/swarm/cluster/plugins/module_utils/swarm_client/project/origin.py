@@ -14,6 +14,7 @@ from pathlib import Path
 from ..compose.build_context import Context
 from ..compose.builds import Build
 from ..compose.content import Content, MergedFiles
+from ..compose.folder_kinds import is_inside
 from ..compose.project import Project
 from ..deploy.rollout.lock import identify_user
 from ..resources.inputs import CHECKOUT, PROJECT, is_env_name, name_folder
@@ -245,26 +246,22 @@ class _WorkTree:
     def has_changed(self, path: str) -> bool:
         """Return whether git shows a change of this file or in this folder."""
         real = os.path.realpath(path)
-        return any(_is_inside(real, it) or _is_inside(it, real) for it in self._changed)
+        return any(is_inside(real, it) or is_inside(it, real) for it in self._changed)
 
     def lacks_path(self, path: str) -> bool:
         """Return whether a path is ignored, outside of the repository, or no file at all, as standard input is."""
         real = os.path.realpath(path)
-        is_ignored = any(_is_inside(real, it) for it in self._ignored)
-        return is_ignored or not _is_inside(real, self._top) or not os.path.exists(real)
+        is_ignored = any(is_inside(real, it) for it in self._ignored)
+        return is_ignored or not is_inside(real, self._top) or not os.path.exists(real)
 
     def is_tracked(self, path: str) -> bool:
         """Return whether every clone has a version of this file."""
         real = os.path.realpath(path)
-        return not self.lacks_path(path) and not any(_is_inside(real, it) for it in self._untracked)
+        return not self.lacks_path(path) and not any(is_inside(real, it) for it in self._untracked)
 
     def has_untracked_files(self, folder: str) -> bool:
         """Return whether a folder has files that git neither tracks nor ignores."""
-        return not self.is_tracked(folder) or any(_is_inside(it, os.path.realpath(folder)) for it in self._untracked)
-
-
-def _is_inside(path: str, folder: str) -> bool:
-    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+        return not self.is_tracked(folder) or any(is_inside(it, os.path.realpath(folder)) for it in self._untracked)
 
 
 def _read_git_output(folder: str, *arguments: str) -> str:

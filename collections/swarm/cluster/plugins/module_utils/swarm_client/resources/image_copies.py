@@ -14,7 +14,7 @@ PATH = "/swarm-agent/v1/images"
 DONE = "done"
 
 
-def list_images(client: Client, name: str) -> list[Json]:
+def list_image_hosts(client: Client, name: str) -> list[Json]:
     """Return what each host has of an image, or without a name all images of all hosts."""
     return list(client.get(PATH, name=name))
 

@@ -73,7 +73,7 @@ def evaluate(service, tasks, nodes):
     status = service.get("UpdateStatus") or {}
     state = status.get("State", "")
     if mode.endswith("-job"):
-        return _evaluate_job(service, tasks, nodes, mode)
+        return _evaluate_job(service, tasks, mode)
     running = sorted(
         task["ID"]
         for task in tasks
@@ -98,7 +98,7 @@ def evaluate(service, tasks, nodes):
     return Verdict(STEADY, text, hold=monitor(spec), **common)
 
 
-def _evaluate_job(service, tasks, nodes, mode):
+def _evaluate_job(service, tasks, mode):
     current = current_run(service, tasks)
     complete = sum(task["Status"]["State"] == "complete" for task in current)
     if mode == "replicated-job":

@@ -12,6 +12,7 @@ from functools import cache, partial
 
 from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
+from ...resources.image_copies import list_image_hosts
 from ...resources.patch import read
 from ...resources.service import IMAGE, Services
 from ...resources.service_values import mode_of
@@ -21,7 +22,6 @@ from ..data import postgres
 from ..data.folder_reading import find_host
 from ..data.postgres import ImageFacts
 from ..desired import Locate
-from ..image.images import list_image_hosts
 from ..state import State
 
 DATABASE = Kind(

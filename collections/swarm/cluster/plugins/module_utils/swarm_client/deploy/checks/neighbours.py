@@ -16,7 +16,7 @@ from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import is_system_path
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
-from ..data.storage import find_named_host
+from ..data.storage import read_fixed_host
 from ..desired import RUN_OF, Desired
 from ..state import State, list_mounts
 
@@ -124,7 +124,7 @@ def _check_paths(short: str, spec: Json, others: list[Json], desired: Desired, s
     written, before = _list_writable_paths(spec), _list_writable_paths(state.find_spec(short))
     for other in others if written else ():
         is_twin = other["Name"] == f"{labels_of(other)[NAMESPACE]}_{short}"
-        is_apart = len({_read_fixed_host(spec), _read_fixed_host(other)} - {""}) > 1
+        is_apart = len({read_fixed_host(spec), read_fixed_host(other)} - {""}) > 1
         for place in sorted(written & _list_writable_paths(other)):
             server, path, _target = place
             if (is_apart and not server) or (place in before and not is_twin):
@@ -136,10 +136,6 @@ def _check_paths(short: str, spec: Json, others: list[Json], desired: Desired, s
                 yield Finding(PATH, path, fact, "Give it another path.")
             else:
                 yield Finding(PATH, path, fact).to_warning()
-
-
-def _read_fixed_host(spec: Json) -> str:
-    return find_named_host(read(spec, "TaskTemplate.Placement.Constraints"))
 
 
 def _list_writable_paths(spec: Json | None) -> set[tuple[str, str, str]]:

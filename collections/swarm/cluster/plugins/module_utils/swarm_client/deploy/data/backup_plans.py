@@ -16,6 +16,7 @@ from ...resources.patch import labels_of, read
 from ...rules import keep_rules
 from ...rules.backup_choice import TOGETHER_LEVEL
 from ...rules.findings import Finding
+from ...rules.words import format_stamp
 from ..changes import INVALID, BackUp, DeclareService, Plan
 from ..desired import Desired
 from ..state import SLOT, State, list_mounts
@@ -171,7 +172,7 @@ def advise_data_restore(
     lines = []
     for members in together.values():
         for entry, backup in members:
-            moment = f"{backup['Snapshot']['Time'][:10]} {backup['Snapshot']['Time'][11:19]} UTC"
+            moment = format_stamp(backup["Snapshot"]["Time"])
             lines.append(
                 f"Deployment {entry.number} made {describe_backup(backup)} before {backup['Before']}, at {moment}."
             )

@@ -113,7 +113,7 @@ def add_donor_waits(desired: Desired, state: State) -> dict[str, dict[str, str]]
     return needs
 
 
-def complete_mount(short: str, mount: Json, desired: Desired, state: State, options: Options) -> Json:
+def complete_mount(short: str, mount: Json, state: State, options: Options) -> Json:
     """Return the mount with its image and labels.
 
     A volume keeps its initial labels, because another machine may lack the folder."""

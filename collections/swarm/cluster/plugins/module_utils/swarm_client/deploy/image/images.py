@@ -22,6 +22,7 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Unreachable
 from ...api.waits import Tell, explain_wait, tell_nobody
+from ...resources.image_copies import list_image_hosts
 from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...resources.service_values import image_name
@@ -156,7 +157,7 @@ class BuiltImages:
                 return {"Id": reference.partition("@")[2]}
         if image or not (ids := {it.partition("@")[2] for it in in_use} - {""}):
             return image
-        hosts = self._client.get("/swarm-agent/v1/images", name=name)
+        hosts = list_image_hosts(self._client, name)
         return next(({"Id": host["ID"]} for host in hosts if host.get("ID") in ids), None)
 
     def build(self, builder: Builder, tell: Tell = tell_nobody) -> None:
@@ -256,11 +257,6 @@ class BuiltImages:
         self._noting.start()
 
 
-def list_image_hosts(client: Client, image: str) -> list[Json]:
-    """Return what each host says about an image."""
-    return list(client.get("/swarm-agent/v1/images", name=image))
-
-
 def list_declared_folders(hosts: list[Json]) -> list[str] | None:
     """Return the folders that an image declares with VOLUME; None if no host has the image."""
     found = [host["Volumes"] for host in hosts if "Volumes" in host]
@@ -276,7 +272,7 @@ def pull_image(client: Client, image: str) -> None:
 
 def is_on_a_host(client: Client, image: str) -> bool:
     """Return whether a host has this image, or a spare copy of it."""
-    return any(host.get("ID") or host.get("Spare") for host in client.get("/swarm-agent/v1/images", name=image))
+    return any(host.get("ID") or host.get("Spare") for host in list_image_hosts(client, image))
 
 
 def is_available(client: Client, image: str) -> bool:

@@ -62,7 +62,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     names = plan_objects(desired, state, options, plan)
     declared = {}
     for short, given in _plan_storage(desired, state, set() if options.prune else set(orphans), plan).items():
-        given["mounts"] = [merges.complete_mount(short, mount, desired, state, options) for mount in given["mounts"]]
+        given["mounts"] = [merges.complete_mount(short, mount, state, options) for mount in given["mounts"]]
         if _keeps_its_mode(short, desired, state, plan) and (
             change := plan_service(short, given, names, desired, state)
         ):

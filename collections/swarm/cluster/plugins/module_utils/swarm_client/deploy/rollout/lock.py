@@ -42,15 +42,6 @@ def name_lock(stack: str) -> str:
     return f"{stack}.deploy-lock"
 
 
-def _find_config(client: Client, term: str) -> Json | None:
-    try:
-        return dict(client.get(f"/configs/{term}"))
-    except ApiError as error:
-        if error.status != 404:
-            raise
-        return None
-
-
 class Lock:
     """A lock that this client has taken."""
 
@@ -59,7 +50,7 @@ class Lock:
 
     def confirm(self) -> Json:
         """Raise ClientError unless this client still has the lock. It may have slept, as a laptop does."""
-        config = _find_config(self._client, self._id)
+        config: Json | None = self._client.find(f"/configs/{self._id}")
         if config is None:
             raise ClientError("this deployment has lost its lock, so another one may have overtaken it; deploy again")
         return config
@@ -96,11 +87,11 @@ def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[st
     deadline = time.monotonic() + max(timeout, 2 * EXPIRY)
 
     def find_own_lock() -> Json | None:
-        config = _find_config(client, name)
+        config = client.find(f"/configs/{name}")
         return config if config and config["Spec"].get("Data") == token else None
 
     while True:
-        if other := _find_config(client, name):  # a read comes first, because it waits out an election
+        if other := client.find(f"/configs/{name}"):  # a read comes first, because it waits out an election
             since = other["CreatedAt"][:19].replace("T", " ")
             text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since} UTC"
             waiting(text)
@@ -118,7 +109,7 @@ def _await_release(client: Client, config: Json, deadline: float) -> bool:
     silence = 0.0  # it counts polls, so that the holder is not blamed for an election or for our own sleep
     while time.monotonic() < deadline:
         time.sleep(POLL)
-        if (now := _find_config(client, config["ID"])) is None:
+        if (now := client.find(f"/configs/{config['ID']}")) is None:
             return True
         silence, config = silence + POLL if now["Version"] == config["Version"] else 0.0, now
         if silence >= EXPIRY:

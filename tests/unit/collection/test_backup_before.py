@@ -27,6 +27,7 @@ from swarm_client.compose.translation import translate_project
 from swarm_client.deploy import reading, reviewing
 from swarm_client.deploy.data import backing_up, backup_plans
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
+from swarm_client.resources.origins import Entry
 from tests.unit.collection.test_history import shop  # noqa: F401
 
 # ruff: noqa: F811
@@ -156,7 +157,7 @@ def test_volumes_that_were_saved_together_are_restored_while_their_service_is_st
         snapshot = {"ID": id_ * 8, "Time": "2030-01-01T03:00:00Z", "Dump": False, "Job": "j"}
         return {"Volume": name, "Before": "migrate", "Snapshot": snapshot}
 
-    history = [{"Number": 2, "Backups": [backup("data", "a"), backup("wal", "b")]}]
+    history = [Entry(number=2, backups=(backup("data", "a"), backup("wal", "b")))]
     volumes = [{"Name": name, "Services": ["db"]} for name in ("data", "wal")]
     services = {"db": {"Spec": {"Mode": {"Replicated": {"Replicas": 2}}}}}
     assert [line.strip() for line in backup_plans.advise_data_restore(history, 1, volumes, services, 5)[-4:]] == [

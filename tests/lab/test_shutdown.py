@@ -92,5 +92,7 @@ def test_a_live_swarm_gets_one_finding_or_the_agent_alone(lab):
     refused = play("site.yml", *options, check=False).stdout
     assert "from-swarm.md" in refused and "in use by" not in refused
     play("site.yml", *options, "--skip-tags", "cluster")
-    assert host.exec(look).out == before and host.exec("systemctl is-active swarm-agent").out == "active"
+    assert host.exec(look).out == before and "Swarm: inactive" in host.exec("docker --context swarm info").out
     assert read_notes(host)[1:] == [ONE_REBOOT] * 2 and host.http(80)
+    play("playbooks/reset.yml", "--limit", "host2", "-e", "swarm_reset_confirm=yes")
+    assert host.exec(look).out == before and "Swarm: active" in host.engine("info").out

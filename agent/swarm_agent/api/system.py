@@ -63,8 +63,7 @@ def limit_version(answer: dict[str, Any]) -> dict[str, Any]:
 
 async def info(context: LocalContext) -> Response:
     answer = await context.engine.info(context.request.version)
-    if context.node.local_state != "inactive" or context.node.error:
-        answer["Swarm"] = await _swarm_section(context.node)
+    answer["Swarm"] = await _swarm_section(context.node)  # the engine may be in a Docker Swarm of its own
     return json_response(answer)
 
 

@@ -112,8 +112,9 @@ async def swarm_of(door: Door) -> dict[str, Any]:
     return section
 
 
-async def test_info_outside_a_cluster_comes_from_the_engine(door: Door) -> None:
-    assert await swarm_of(door) == {"LocalNodeState": "inactive"}
+async def test_info_outside_a_cluster_is_the_agents_own(door: Door) -> None:
+    empty = {"NodeID": "", "NodeAddr": "", "ControlAvailable": False, "Error": "", "RemoteManagers": None}
+    assert await swarm_of(door) == {"LocalNodeState": "inactive", **empty}
 
 
 async def test_info_on_a_manager(swarm: Door) -> None:

@@ -107,8 +107,10 @@ def project(tmp_path, monkeypatch):
 
 @pytest.fixture
 def deploy(swarm, project, capsys, monkeypatch):
-    options = deploy_verb._options
-    monkeypatch.setattr(deploy_verb, "_options", lambda *given: dataclasses.replace(options(*given), wait=False))
+    options = deploy_verb.assemble_options
+    monkeypatch.setattr(
+        deploy_verb, "assemble_options", lambda *given: dataclasses.replace(options(*given), wait=False)
+    )
 
     async def run(*arguments, code=0):
         found = await asyncio.to_thread(main, ["deploy", "--host", f"unix://{swarm.path}", *arguments])
@@ -188,6 +190,15 @@ async def test_no_build_takes_the_named_image_and_no_other(deploy, door, project
     assert "no changes" in output and f"older than {project}/app/line" in output
     await deploy()
     assert file_in(manager, await image_of(door), "/line", tmp_path) == b"later"
+
+
+async def test_an_image_of_the_hosts_owner_keeps_a_tag_when_a_build_takes_its_name(deploy, project, manager, tmp_path):
+    manager.docker("build", "-t", "shop-web", "app")
+    for line in ("two", "three"):
+        (project / "app/line").write_text(line)
+        await deploy()
+    [kept] = [tag for tag in listed(manager) if "before-swarm" in tag]
+    assert file_in(manager, kept, "/line", tmp_path) == b"one"
 
 
 async def test_a_base_of_the_project_is_built_here_but_not_sent_again(deploy, door, project, laptop):

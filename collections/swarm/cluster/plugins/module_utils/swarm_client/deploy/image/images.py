@@ -98,12 +98,14 @@ class BuiltImages:
         order = graphlib.TopologicalSorter({digest: it["bases"] for digest, it in desired.builds.items()})
         self._builds = {digest: desired.builds[digest] for digest in order.static_order()}
         self._former: dict[str, Json | None] = {}  # the image that each name had before this run
+        self._ids_in_use: set[str] = set()
         self._noting: threading.Thread | None = None
         self.found: dict[str, Json] = {}
 
     def look_up(self, in_use: set[str], suits: Callable[[str, Json], bool]) -> None:
         """Find the builds that exist here. One on another host counts if it is `in_use`, from `collect_images`.
         `suits` tells whether an image can serve as the build with a digest."""
+        self._ids_in_use = {reference.partition("@")[2] for reference in in_use}
         forced: set[str] = set()
         for digest, build in self._builds.items():
             if (
@@ -185,7 +187,10 @@ class BuiltImages:
         names = map(image_name, self._builds[digest]["tags"] if "RepoTags" in image and not self._is_local else ())
         lacking = [name for name in names if name not in image["RepoTags"]]
         for name in lacking:
-            self._former[name] = self._inspect_image(name)
+            former = self._former[name] = self._inspect_image(name)
+            # The cluster's builds have a second tag. Without one, a prune would delete what the host's owner built.
+            if former and former["RepoTags"] == [name] and former["Id"] not in self._ids_in_use:
+                self._tag_image(former, f"{name.rpartition(':')[0]}:before-swarm-{former['Id'][-12:]}")
             self._tag_image(image, name)
         return bool(lacking)
 

@@ -11,6 +11,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Hom
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import variable_findings
 
 from swarm_agent.identity.state import StateFolder
+from tests.unit.node.test_released_data import LEVELS, Release
 
 from .conftest import run_module
 
@@ -41,6 +42,13 @@ def test_common_names_are_the_agents_only_beside_its_membership(tmp_path: Path) 
 def test_the_module_knows_each_entry_of_the_state_folder(tmp_path: Path) -> None:
     names = {path.name for path in vars(StateFolder(tmp_path)).values() if path != tmp_path}
     assert names <= {*own_files.STATE_FOLDERS, *own_files.STATE_FILES}
+
+
+@pytest.mark.parametrize("role", ["manager", "worker"])
+@pytest.mark.parametrize("release", LEVELS)
+def test_the_state_folder_of_each_release_is_removed_whole(tmp_path: Path, release: str, role: str) -> None:
+    folder = str(Release(release, tmp_path).unpacked(role))
+    assert own_files.plan_removal(folder, own_files.list_state_entries(folder)) == [folder]
 
 
 def test_another_swarmctl_returns_after_the_uninstall(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.deploy.changes import NO_IMAGE, Plan
 from swarm_client.deploy.checking import ask_cluster, find_contested_names
-from swarm_client.deploy.checks import comebacks, databases, hosts_in_use
+from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import folder_reading, merges, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore
@@ -23,8 +23,10 @@ from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.reading import add_survey
 from swarm_client.deploy.rollback import choose_deployment, plan_rollback
 from swarm_client.deploy.rollout.fetching import pull_to_manager
+from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.deploy.run import await_urls
 from swarm_client.deploy.state import list_folder_images
+from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.plan_text import format_addresses, format_plan
 from swarm_client.resources.origins import Origin
 from swarm_client.resources.patch import labels_of, read
@@ -101,6 +103,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         plan.findings += _missing_images(services, plan)
     listed = list_variables(stack.client, stack.name)
     plan.findings += comebacks.check_comebacks(changing.state, plan, variables, listed, entry)
+    plan.findings += uploads.check_rollback(state, plan, identify_user(), identify_checkout("."))
     changing.settle(plan)
     if options.dry_run:
         output.line("Nothing was changed.")

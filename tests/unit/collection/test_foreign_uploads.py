@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from swarm_client.api.answers import parse_answer, to_json
-from swarm_client.deploy.checks.machine import DELETE, check_machine
+from swarm_client.deploy.checks import uploads
 from swarm_client.resources.origins import Entry
 
 from .test_merged_folders import WEB, World
@@ -35,13 +35,23 @@ def test_only_untracked_files_of_another_machine_need_consent(tmp_path, on_serve
         world.folder = shutil.copytree(world.folder, tmp_path / "laptop")
     (world.folder / "www/photo").unlink()
 
-    def list_deletions():
-        plan, (desired, state) = world.plan(), world.planned_from
-        found = check_machine(
-            desired, replace(state, history=[entry]), plan, origin(world.folder, "compose.yaml"), dict
-        )
-        return [it.words for it in found if it.kind is DELETE and "www/photo" in it.fact]
+    history, expected = [entry], ["delete:./www"] if stops else []
 
-    assert list_deletions() == (["delete:./www"] if stops else [])
+    def list_deletions():
+        world.plan()
+        desired, state = world.planned_from
+        found = uploads.check_deployment(desired, replace(state, history=history), origin(world.folder, "compose.yaml"))
+        return [it.words for it in found if "www/photo" in it.fact]
+
+    assert list_deletions() == expected
+    plan, [checkout] = world.plan(), origin(world.folder, "compose.yaml").inputs.checkouts
+    as_rollback = uploads.check_rollback(replace(world.planned_from[1], history=history), plan, "other", checkout)
+    assert [it.words for it in as_rollback] == expected
+
     world.services = {"web": {**WEB, "labels": {"swarm.volumes.data": "./www"}}}  # the remedy
     assert not list_deletions() and not world.deploy() and (world.volume / "photo").exists()
+    history.append(Entry(number=2, commit="abc", result="succeeded"))
+    world.services = {"web": WEB}  # a later commit reverts it
+    assert list_deletions() == expected
+    del history[0]
+    assert list_deletions() == ["delete:./www"]

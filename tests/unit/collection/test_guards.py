@@ -66,6 +66,7 @@ HARMLESS = {
     "an empty default": {"web environment LOG": "${LOG:-}"},
     "a value that becomes a default": {"web environment MODE": "${MODE:-fast}"},
     "a nested default": {"web environment URL": "${URL:-pg://app:${PW}@db/shop}"},
+    "a suffix after a variable": {"web environment BANNER": "${BANNER:-}-eu"},
     "a parameter in a URL": {"web environment URL": "pg://app:${PW}@db?ssl=1"},
     "a second use of a password": {"web environment READ_URL": "pg://app:${PW}@db"},
     "an empty value in a tracked env file": {"./defaults": "A=\nB=2\n"},
@@ -76,6 +77,7 @@ HARMLESS = {
     "an empty file": {"./motd": ""},
     "an empty file in a folder": {"./conf/a": ""},
     "a removed file of a folder": {"./conf/b": GONE},
+    "an emptied folder": {"./conf/a": GONE, "./conf/b": GONE, "./conf/.gitkeep": ""},
     "a moved file": {"./motd": GONE, "./etc/motd": "hello", "web volumes": ["./etc/motd:/motd:ro", "./conf:/conf:ro"]},
     "a removed mount": {"web volumes": ["./conf:/conf:ro"]},
     "a further volume": {"/ volumes logs": None, "db volumes": ["data:/data", "logs:/logs"]},
@@ -216,7 +218,8 @@ async def test_a_terminal_asks_for_each_subject(shop, team, usual, monkeypatch, 
 async def test_consent_that_means_nothing_is_not_dropped_in_silence(shop, usual):
     for words in ("empty", "empty:", "emtpy:PW", "invalid:web"):
         assert "KIND:SUBJECT" in await shop(f"deploy --allow {words}", code=1)
-    assert "empty:WP" in await shop("deploy --allow empty:WP")
+    for line in ("deploy", "deploy --dry-run"):
+        assert "empty:WP" in await shop(f"{line} --allow empty:WP")
 
 
 async def test_a_secret_that_gets_back_its_running_content_restarts_nothing(shop, team, usual, monkeypatch):

@@ -15,7 +15,18 @@ from ..rules.findings import Consent, Finding, Severity, describe_refusal
 from ..rules.grants import ACCESS
 from .changes import NO_IMAGE, Plan
 from .checking import advise_one_grant, ask_cluster, find_hidden_externals
-from .checks import ancestry, databases, emptied, former_name, hosts_in_use, machine, neighbours, ownership, variables
+from .checks import (
+    ancestry,
+    databases,
+    emptied,
+    former_name,
+    hosts_in_use,
+    machine,
+    neighbours,
+    ownership,
+    uploads,
+    variables,
+)
 from .data import new_volumes
 from .data.outer_folders import review_outer_folders
 from .desired import Desired, Options
@@ -64,6 +75,7 @@ def settle_findings(client: Client, plan: Plan, consent: Consent, warnings: list
     if not any(it.kind is ownership.PROJECT and it.stops for it in found):  # or they advise on another project's stack
         warnings += [*plan.warnings, *(str(it) for it in found if it.is_allowed or it.severity is Severity.WARNING)]
     if lines := describe_refusal(found):
+        warnings += consent.warn_of_unused()
         raise ClientError("\n".join([*lines, *advise_one_grant(client, found)]))
 
 
@@ -88,6 +100,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
         yield from databases.check_databases(review.services, state, plan, desired.prefix_place)
     yield from ancestry.check_ancestry(state, plan, options.origin)
     yield from emptied.check_emptied(desired, state, plan, options.origin)
+    yield from uploads.check_deployment(desired, state, options.origin)
     read_kept = partial(history.read_deployed_services, review.client)
     yield from machine.check_machine(desired, state, plan, options.origin, read_kept)
 

@@ -108,6 +108,7 @@ class Deployment:
         if self._access.ask("/swarm"):
             self._require_same_variables()
         plan = self._takeover.repeat_step(self._make_checked_plan, self._images.forget_all)[1]
+        self.outcome.warnings += self._consent.warn_of_unused()
         if unchanged := self._list_routed_services() - {change.name for change in plan.services.values()}:
             self.outcome.warnings += read_route_warnings(self._client, plan, unchanged)
         return plan

@@ -46,11 +46,14 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
     if not project.request.stack_file:
         inputs = describe_inputs(project, tree.is_tracked if tree else None)
         origin = replace(origin, inputs=inputs, nearby=_list_yaml_files(folder, tree.tracked if tree else []))
+    contexts = [build.context for build in builds if build.context]
+    for merged in (it.folder for it in contexts if isinstance(it, MergedFiles)):
+        is_tracked = tree and not tree.has_untracked_files(merged)
+        origin.inputs.sources[name_folder(_format_path(merged, folder))] = PROJECT if is_tracked else CHECKOUT
     if tree is None:
         return origin
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
     settings = {*project.env_files, *secrets, *filter(is_env_name, project.request.opened)}
-    contexts = [build.context for build in builds if build.context]
     uncommitted = [path for path in project.request.opened if tree.has_changed(path)]
     uncommitted += [path for path in project.request.opened if path not in settings and tree.lacks_path(path)]
     for context in contexts:
@@ -59,9 +62,6 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
             uncommitted.append(recipe)
         if tree.has_changed(context.folder) or tree.lacks_path(context.folder):
             uncommitted.append(context.folder)
-        if isinstance(context, MergedFiles):
-            name = name_folder(_format_path(context.folder, folder))
-            origin.inputs.sources[name] = CHECKOUT if tree.has_untracked_files(context.folder) else PROJECT
     committed = [it for it in dict.fromkeys(project.request.opened) if it not in uncommitted and tree.is_tracked(it)]
     is_dirty = uncommitted or tree.has_changed(folder)
     return replace(

@@ -124,7 +124,7 @@ class Consent:
 
     def warn_of_unused(self) -> list[str]:
         """Return a warning for each consent without a finding. Left in a script, it would cover a later mistake."""
-        return [f"nothing needed the consent {words}" for words in sorted(self.words - self.waived.keys())]
+        return [f"the consent {words} has matched no finding" for words in sorted(self.words - self.waived.keys())]
 
 
 def describe_refusal(findings: Iterable[Finding]) -> list[str]:

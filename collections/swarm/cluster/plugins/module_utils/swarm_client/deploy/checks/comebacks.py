@@ -27,7 +27,7 @@ OLD_VALUE = Kind(
     "old-value",
     Severity.CONSENT,
     "the variable, secret or file",
-    "A rollback would restore a value that was replaced outside of git, such as a rotated password.",
+    "A rollback would restore an older stored variable, or a secret or mounted env file that git does not track.",
     flag="allow_older",
 )
 _WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")

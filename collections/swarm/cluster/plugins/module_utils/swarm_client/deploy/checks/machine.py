@@ -18,8 +18,6 @@ from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import Plan, Remove
 from ..data.gaps import MISSING
-from ..data.merges import format_paths, list_volume_users
-from ..data.project_folders import MOST_NAMED, format_folder
 from ..desired import Desired
 from ..state import State
 from ..traffic import guards
@@ -34,12 +32,6 @@ LOCAL = Kind(
     "A value or file that only this checkout has would replace one that another machine has deployed.",
     flag="allow_local",
 )
-DELETE = Kind(
-    "delete",
-    Severity.CONSENT,
-    "the folder",
-    "A writable folder would lose files, such as uploads, that another machine has sent from outside of git.",
-)
 MOST_CHECKOUTS = 20
 _REACH = ("label swarm.http.", "label swarm.publish.", "ports")
 """The parts that decide who reaches a service."""
@@ -50,10 +42,7 @@ ReadKept = Callable[[Entry], dict[str, Json]]
 
 def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, read_kept: ReadKept) -> Iterator[Finding]:
     """Yield what changes only because of this machine."""
-    if not origin.inputs:
-        return
-    yield from _find_deleted_files(desired, origin, state)
-    if not repositories.is_same(origin, state.history):
+    if not origin.inputs or not repositories.is_same(origin, state.history):
         return
     yield from _compare_files(origin, state, plan)
     yield from _compare_values(desired, origin, state, plan, read_kept)
@@ -63,27 +52,6 @@ def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, re
         fact = f"this checkout has CRLF line ends in {join_names(origin.converted)}, but git has LF"
         remedy = "A script with CRLF does not start. Commit `* text=auto eol=lf` in .gitattributes, and clone again."
         yield Finding(LOCAL, path, fact, remedy, Severity.WARNING)
-
-
-def _find_deleted_files(desired: Desired, origin: Origin, state: State) -> Iterator[Finding]:
-    """Yield each merged folder that loses files which may exist nowhere else. A failed deployment has merged too."""
-    for folder in desired.folders:
-        files, path = state.volume_files.get(folder["volume"]), folder["path"]
-        if not files or not files.removed:
-            continue
-        first = min(find_entry(state, it).number for it in list_volume_users(folder["volume"], desired))
-        senders = [it for it in state.history if it.number >= first and it.result != "removed"]
-        untracked = [
-            it for it in senders if not it.is_clean and it.inputs.sources.get(inputs.name_folder(path)) != PROJECT
-        ]
-        if senders and all(_has_deployed_last(origin, it) for it in untracked):
-            continue
-        fact = (
-            f"{folder['place']}: another machine has sent files that git does not track to {format_folder(path)}, and "
-            f"this deployment would delete {format_paths(path, files.removed, MOST_NAMED)}"
-        )
-        remedy = f"To keep the files, label the service `swarm.volumes.data: {format_folder(path)}`."
-        yield Finding(DELETE, format_folder(path), fact, remedy)
 
 
 def record_inputs(desired: Desired, state: State, origin: Origin, plan: Plan) -> tuple[inputs.Inputs, bool]:
@@ -113,7 +81,7 @@ def _has_agreed(origin: Origin, entry: Entry) -> bool:
     return origin.inputs.checkouts[0] in entry.inputs.checkouts
 
 
-def _has_deployed_last(origin: Origin, entry: Entry) -> bool:
+def has_deployed_last(origin: Origin, entry: Entry) -> bool:
     if not entry.inputs:  # an older release has recorded only USER@MACHINE
         return entry.user == origin.user
     return entry.inputs.checkouts[-1:] == origin.inputs.checkouts
@@ -180,7 +148,7 @@ def _find_uncommitted_changes(origin: Origin, state: State, plan: Plan) -> Itera
     """Yield a warning for another checkout's uncommitted changes. They may have been committed since."""
     for entry in (find_entry(state, short) for short, change in plan.services.items() if change.current):
         is_dirty = entry.commit.split(" ")[0].endswith("-dirty")
-        if is_dirty and entry.inputs and not _has_deployed_last(origin, entry):
+        if is_dirty and entry.inputs and not has_deployed_last(origin, entry):
             fact = f"{_describe_entry(entry)} had uncommitted changes; those that this checkout lacks are undone"
             yield Finding(MISSING, entry.commit, fact).to_warning()
 
@@ -196,7 +164,7 @@ def _is_lacking(difference: Difference, origin: Origin) -> bool:
         return now == NOWHERE and not (is_deleted and _has_agreed(origin, entry))
     if now not in (NOWHERE, PROJECT, CHECKOUT):
         return False
-    is_last = _has_deployed_last(origin, entry)
+    is_last = has_deployed_last(origin, entry)
     is_pipeline = inputs.PIPELINE in origin.inputs.checkouts
     is_risky = now == NOWHERE and (is_pipeline or difference.part.startswith(_REACH))
     return before == OPTION or (before == ENVIRONMENT and (not is_last or is_risky))

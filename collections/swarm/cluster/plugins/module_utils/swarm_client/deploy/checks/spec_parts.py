@@ -135,4 +135,4 @@ def has_same_value(value: str, deployed: str, planned: str) -> bool:
     """Return whether a value is in both texts between the same characters. Then something else has changed."""
     pattern = re.compile(f"(?=(.{re.escape(value)}.))", re.DOTALL)
     before, after = (set(pattern.findall(f"\0{text}\0")) for text in (deployed, planned))
-    return bool(value and after) and after <= before
+    return bool(value and after) and (after <= before or value == deployed)

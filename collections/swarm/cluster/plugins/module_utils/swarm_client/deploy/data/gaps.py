@@ -6,6 +6,8 @@ import posixpath
 from collections.abc import Iterator
 
 from ...api.answers import Json
+from ...resources import inputs
+from ...resources.origins import Origin
 from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...rules.findings import Finding, Kind, Severity
@@ -30,11 +32,11 @@ NEW_VOLUME = Kind(
 )
 
 
-def check_gaps(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+def check_gaps(desired: Desired, state: State, plan: Plan, origin: Origin) -> Iterator[Finding]:
     """Yield the mounts and builds that lack files here. They only warn if they replace nothing that is deployed."""
     for gap in desired.gaps:
         fact = f"{gap['place']}: {gap['text']}"
-        if _replaces_files(gap, state, plan):
+        if _replaces_files(gap, state, plan) and not _is_committed(gap, state, origin):
             yield Finding(MISSING, gap["path"], f"{fact}. It would replace deployed files")
         elif gap["is_odd"]:
             yield Finding(MISSING, gap["path"], fact).to_warning()
@@ -44,6 +46,14 @@ def check_gaps(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
             finding = Finding(MISSING, path, desired.prefix_place(short, "", text))
             yield finding if deployed and deployed != state.images[short].reference else finding.to_warning()
     yield from _reject_empty_successors(desired, state)
+
+
+def _is_committed(gap: Gap, state: State, origin: Origin) -> bool:
+    """Return whether a commit has emptied a folder of configs. The history has no files of other kinds of folders."""
+    prefix = inputs.name_file(f"{posixpath.normpath(gap['path'])}/")
+    recorded = state.history[-1].inputs.sources if state.history else {}
+    sources = {source for name, source in recorded.items() if name.startswith(prefix)}
+    return origin.is_clean and not gap["is_odd"] and sources == {inputs.PROJECT}
 
 
 def _find_former_spec(short: str, state: State) -> Json | None:

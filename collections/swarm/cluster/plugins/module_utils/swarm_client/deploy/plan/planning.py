@@ -75,7 +75,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
     route_moves.review_route_moves(needs, state, plan)
     backup_plans.add_backups(backups, plan)
-    plan.findings += gaps.check_gaps(desired, state, plan)
+    plan.findings += gaps.check_gaps(desired, state, plan, options.origin)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
     _explain_restarts(desired, state, plan)

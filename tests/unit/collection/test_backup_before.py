@@ -202,7 +202,7 @@ async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_th
 
 
 async def test_a_first_deployment_backs_up_the_data_that_it_finds_on_a_host(shop, host, monkeypatch):
-    monkeypatch.setattr(reading, "_locate_volumes", lambda _, names: {name: [{"Volume": {}}] for name in names})
+    monkeypatch.setattr(reading, "locate_volumes", lambda _, names: {name: [{"Volume": {}}] for name in names})
     refusal = await deploy(shop, 1, code=1, db_waits=True)
     assert "shop_a" in refusal and "labels first" in refusal
     await deploy(shop, 1)

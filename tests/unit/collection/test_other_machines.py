@@ -333,7 +333,7 @@ async def test_a_folder_that_two_projects_mount_is_not_split_in_silence(shop, th
 async def test_a_second_project_can_mount_the_volume_that_the_warning_names(shop, monkeypatch):
     found = [{"Hostname": "first", "Volume": {"Driver": "local", "Options": None}}]
     monkeypatch.setattr(
-        "swarm_client.deploy.reading._locate_volumes", lambda _access, names: dict.fromkeys(names, found)
+        "swarm_client.deploy.reading.locate_volumes", lambda _access, names: dict.fromkeys(names, found)
     )
     volume = name_folder_volume("blog", "../uploads")
     shop.write(1, volumes=["../uploads:/u"])

@@ -55,3 +55,29 @@ def test_only_untracked_files_of_another_machine_need_consent(tmp_path, on_serve
     assert list_deletions() == expected
     del history[0]
     assert list_deletions() == ["delete:./www"]
+
+
+@pytest.mark.parametrize(
+    ("scripts", "stops"),
+    [
+        (["echo dev > www/photo"], True),
+        (["true", "git clean -fq"], True),
+        (["git rm -q www/logo"], False),
+        (["echo new > www/logo; echo new > www/draft"], False),
+        ([f"{COMMIT} photo", f"rm www/photo; {COMMIT} gone"], False),
+    ],
+)
+def test_a_file_is_guarded_until_git_has_it_even_if_this_machine_had_a_copy(tmp_path, scripts, stops):
+    world, history = World(tmp_path), []
+    (world.folder / "compose.yaml").write_text(json.dumps({"services": {"web": WEB}}))
+    sh(world.folder, f"echo a > www/logo; echo a > www/icon; git init -q; {COMMIT} first; echo b > www/photo")
+    laptop = shutil.copytree(world.folder, tmp_path / "laptop")
+    for script in scripts:
+        history.append(parse_answer(Entry, {**to_json(origin(world.folder, "compose.yaml")), "Result": "succeeded"}))
+        world.deploy()
+        world.folder = laptop
+        sh(laptop, script)
+    world.plan()
+    desired, state = world.planned_from
+    found = uploads.check_deployment(desired, replace(state, history=history), origin(laptop, "compose.yaml"))
+    assert [it.fact.endswith(" replace ./www/photo") for it in found] == [True] * stops

@@ -25,6 +25,7 @@ from .inputs import describe_inputs
 MOST_ANCESTORS = 1000
 MOST_RECORDED = 100  # ancestors in an entry of the history
 MOST_NEARBY = 1000  # YAML files
+MOST_UNTRACKED = 50  # paths of a merged folder in an entry of the history
 MOST_CLONES = 5  # in a chain of local remotes
 _PLACES = ("GIT_DIR", "GIT_WORK_TREE")
 _BATCH = 200  # paths in one command line
@@ -48,8 +49,7 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
         origin = replace(origin, inputs=inputs, nearby=_list_yaml_files(folder, tree.tracked if tree else []))
     contexts = [build.context for build in builds if build.context]
     for merged in (it.folder for it in contexts if isinstance(it, MergedFiles)):
-        is_tracked = tree and not tree.has_untracked_files(merged)
-        origin.inputs.sources[name_folder(_format_path(merged, folder))] = PROJECT if is_tracked else CHECKOUT
+        origin.inputs.sources.update(_describe_merged_folder(merged, folder, tree))
     if tree is None:
         return origin
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
@@ -71,6 +71,14 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
         committed=[_format_path(path, folder) for path in committed],
         converted=_find_converted(project, contexts, tree),
     )
+
+
+def _describe_merged_folder(merged: str, folder: str, tree: _WorkTree | None) -> dict[str, str]:
+    """Return the sources of a merged folder and of its untracked paths. With too many, all of it is untracked."""
+    path, untracked = _format_path(merged, folder), tree.list_untracked(merged) if tree else ["."]
+    if len(untracked) > MOST_UNTRACKED or not all(map(str.isprintable, untracked)):
+        untracked = ["."]
+    return {name_folder(path): PROJECT} | {name_folder(path, inner): CHECKOUT for inner in untracked}
 
 
 def _find_converted(project: Project, contexts: list[Context | Content], tree: _WorkTree) -> list[str]:
@@ -259,9 +267,11 @@ class _WorkTree:
         real = os.path.realpath(path)
         return not self.lacks_path(path) and not any(is_inside(real, it) for it in self._untracked)
 
-    def has_untracked_files(self, folder: str) -> bool:
-        """Return whether a folder has files that git neither tracks nor ignores."""
-        return not self.is_tracked(folder) or any(is_inside(it, os.path.realpath(folder)) for it in self._untracked)
+    def list_untracked(self, folder: str) -> list[str]:
+        """Return the paths in a folder that git neither tracks nor ignores, relative to it."""
+        real = os.path.realpath(folder)
+        inner = [os.path.relpath(it, real) for it in self._untracked if _is_inside(it, real)]
+        return inner if self.is_tracked(folder) else ["."]
 
 
 def _read_git_output(folder: str, *arguments: str) -> str:

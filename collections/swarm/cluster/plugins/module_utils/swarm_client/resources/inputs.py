@@ -53,9 +53,9 @@ def name_file(path: str) -> str:
     return f"the file {path}"
 
 
-def name_folder(path: str) -> str:
-    """Return the name of a merged folder. Its source is the project if git tracks all its files."""
-    return f"the folder {path}"
+def name_folder(path: str, inner: str = ".") -> str:
+    """Return the name of a merged folder, or of an untracked path in it."""
+    return f"the folder {path}: {inner}"
 
 
 def name_subject(name: str) -> str:

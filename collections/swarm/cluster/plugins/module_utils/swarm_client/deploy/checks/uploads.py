@@ -6,9 +6,11 @@ A project that is first deployed from its server's own folder sends the uploads 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import PurePosixPath
+from urllib.parse import unquote
 
 from ...resources import inputs
-from ...resources.origins import Entry, Origin
+from ...resources.origins import Entry, Origin, Revision
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..data.merges import collect_wanted_versions, format_paths, list_volume_users
@@ -31,31 +33,54 @@ def check_deployment(desired: Desired, state: State, origin: Origin) -> Iterator
     merged = collect_wanted_versions([service["Spec"] for service in (state.departed | state.services).values()])
     for folder in desired.folders:
         volume, path = folder["volume"], folder["path"]
-        if not (files := state.volume_files.get(volume)) or not files.removed:
+        if not (files := state.volume_files.get(volume)):
             continue
         is_recorded = volume in merged or any(inputs.name_folder(path) in it.inputs.sources for it in state.history)
-        senders = _list_untracked_senders(path, list_volume_users(volume, desired), state)
-        if not is_recorded or not all(has_deployed_last(origin, it) for it in senders):
-            yield _describe_loss(path, f"this deployment would delete {format_paths(path, files.removed, MOST_NAMED)}")
+        entries = _list_deployments(list_volume_users(volume, desired), state)
+        replaced = [it for it in files.changed if origin.commit_id and _may_be_untracked(origin, path, it)]
+        foreign = [it for it in (*files.removed, *replaced) if _is_foreign(path, it, entries, origin)]
+        if lost := foreign if is_recorded else files.removed:
+            yield _describe_loss(path, f"this would delete or replace {format_paths(path, lost, MOST_NAMED)}")
 
 
 def check_rollback(state: State, plan: Plan, user: str, checkout: str) -> Iterator[Finding]:
     """Yield each such folder that gets other files. The history does not say which of them go."""
     for short, change in plan.services.items():
         for volume, (path, digest) in collect_wanted_versions([change.spec]).items():
-            files, senders = state.volume_files.get(volume), _list_untracked_senders(path, [short], state)
+            files, entries = state.volume_files.get(volume), _list_deployments([short], state)
+            senders = _list_senders(path, "", entries)
             is_own = all(it.user == user or checkout in it.inputs.checkouts[-1:] for it in senders)
             if files and files.version != digest and not is_own:
                 yield _describe_loss(path, "the rollback deletes those that the restored deployment lacks")
 
 
-def _list_untracked_senders(path: str, services: list[str], state: State) -> list[Entry]:
-    """Return the last deployment that has merged the folder and the later ones, unless git had all their files."""
-    name = inputs.name_folder(path)
-    entries = [it for it in state.history if it.result != "removed" and any(map(it.has_deployed, services))]
-    last = max((it.number for it in entries if it.result in COMPLETE and name in it.inputs.sources), default=0)
-    unclean = [it for it in entries if it.number >= last and not it.is_clean]
-    return [it for it in unclean if it.inputs.sources.get(name) != inputs.PROJECT]
+def _list_deployments(services: list[str], state: State) -> list[Entry]:
+    return [it for it in state.history if it.result != "removed" and any(map(it.has_deployed, services))]
+
+
+def _is_foreign(folder: str, file: str, entries: list[Entry], origin: Origin) -> bool:
+    return not all(has_deployed_last(origin, it) for it in _list_senders(folder, file, entries))
+
+
+def _list_senders(folder: str, file: str, entries: list[Entry]) -> Iterator[Entry]:
+    """Yield the deployments that may have sent an untracked file since the last merge without it."""
+    for entry in reversed(entries):
+        if _may_be_untracked(entry, folder, file):
+            yield entry
+        elif entry.result in COMPLETE and inputs.name_folder(folder) in entry.inputs.sources:
+            return
+
+
+def _may_be_untracked(revision: Revision, folder: str, file: str) -> bool:
+    """Return whether git may lack a file of a listing, or with "" any file. Older releases record only the commit."""
+    sources = revision.inputs.sources
+    if revision.is_clean or inputs.name_folder(folder) not in sources:
+        return not revision.is_clean
+    path = PurePosixPath(unquote(file))
+    names = [inputs.name_folder(folder, str(it)) for it in (path, *path.parents)]
+    if not file:
+        names = [name for name in sources if name.startswith(inputs.name_folder(folder, ""))]
+    return any(sources.get(name) == inputs.CHECKOUT for name in names)
 
 
 def _describe_loss(path: str, effect: str) -> Finding:

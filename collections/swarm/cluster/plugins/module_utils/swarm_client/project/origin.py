@@ -270,7 +270,7 @@ class _WorkTree:
     def list_untracked(self, folder: str) -> list[str]:
         """Return the paths in a folder that git neither tracks nor ignores, relative to it."""
         real = os.path.realpath(folder)
-        inner = [os.path.relpath(it, real) for it in self._untracked if _is_inside(it, real)]
+        inner = [os.path.relpath(it, real) for it in self._untracked if is_inside(it, real)]
         return inner if self.is_tracked(folder) else ["."]
 
 

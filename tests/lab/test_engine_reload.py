@@ -10,7 +10,7 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.lab(count=1, engine="28.5")
 
 
-def test_host_gateway_works_after_the_module_and_no_container_stops(lab, tmp_path):
+def test_host_gateway_works_after_the_module_and_no_container_stops_or_starts(lab, tmp_path):
     def has_gateway():
         return host.engine("run --rm --add-host gate:host-gateway alpine ping -c1 gate", check=False).code == 0
 
@@ -18,6 +18,8 @@ def test_host_gateway_works_after_the_module_and_no_container_stops(lab, tmp_pat
     options = json.loads(host.exec("cat /etc/docker/daemon.json").out) | {"live-restore": False}
     host.exec("cat > /etc/docker/daemon.json && systemctl restart docker", stdin=json.dumps(options))
     host.engine("run --detach --name own --publish 8099:80 whoami")
+    host.engine("run --detach --name off --restart always whoami")
+    host.engine("stop off")
     process = host.engine("inspect", "--format={{.State.Pid}}", "own").out
     (tmp_path / "engine.yml").write_text(
         "- {hosts: host1, gather_facts: false, tasks: [swarm.cluster.swarm_engine: {}]}"
@@ -26,6 +28,8 @@ def test_host_gateway_works_after_the_module_and_no_container_stops(lab, tmp_pat
     play(str(tmp_path / "engine.yml"))
     assert has_gateway() and host.engine("inspect", "--format={{.State.Pid}}", "own").out == process
     eventually(lambda: host.http(8099))
+    state = host.engine("inspect", "--format={{.State.Status}} {{.HostConfig.RestartPolicy.Name}}", "off").out
+    assert state == "exited always"
 
     host.exec("systemctl reload docker")  # shows that this engine has the fault
     eventually(lambda: not has_gateway())

@@ -109,7 +109,9 @@ options:
   sample: {live-restore: true}
 """
 
+import contextlib
 import re
+from collections.abc import Iterator
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
@@ -126,6 +128,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.pol
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 RELOAD_SECONDS = 30
+QUIET_POLICIES = {"always": "unless-stopped", "on-failure": "no"}
+"""For each policy that starts a stopped container with the engine, the nearest one that does not."""
 
 
 def read(module, path):
@@ -220,6 +224,29 @@ def runs_another(module):
         return Client(ENGINE_SOCKET, 10).get("/version").get("Version") != said[1]
     except ClientError:
         return False
+
+
+@contextlib.contextmanager
+def keep_containers_stopped(module: AnsibleModule) -> Iterator[None]:
+    """Keep a restart of the engine in the block from starting the containers that their owner has stopped."""
+    engine, policies = Client(ENGINE_SOCKET, 60), {}
+    try:
+        for listed in engine.get("/containers/json", all=True, filters={"status": ["exited"]}):
+            name = listed["Id"][:12]
+            policy = (engine.find(f"/containers/{name}/json") or {}).get("HostConfig", {}).get("RestartPolicy", {})
+            if quiet := QUIET_POLICIES.get(policy.get("Name")):
+                policies[name] = policy
+                engine.post(f"/containers/{name}/update", {"RestartPolicy": {"Name": quiet}})
+    except ClientError as error:
+        module.warn(f"A restart of the engine may start stopped containers: {error}")
+    try:
+        yield
+    finally:
+        for name, policy in policies.items():
+            try:
+                engine.post(f"/containers/{name}/update", {"RestartPolicy": policy})
+            except ClientError as error:
+                module.warn(f"{error}. Run on this host: docker update --restart {policy['Name']} {name}")
 
 
 def would_suffer_from_reload(info, options):
@@ -345,14 +372,16 @@ def main():
         # Enable live-restore before this module or a package restarts the engine.
         if reloads:
             reload_options(module, unit, bool(after.get("live-restore")))
-        if brought:
-            packages.install(brought, replace=bool(asked["version"]))
-        if not state["enabled"]:
-            unit.do("enable")
-        if verb in ("start", "restart"):
-            unit.do(verb)
-        elif may_restart and runs_another(module):
-            unit.do("restart")
+        is_at_risk = info and (brought or verb == "restart")
+        with keep_containers_stopped(module) if is_at_risk else contextlib.nullcontext():
+            if brought:
+                packages.install(brought, replace=bool(asked["version"]))
+            if not state["enabled"]:
+                unit.do("enable")
+            if verb in ("start", "restart"):
+                unit.do(verb)
+            elif may_restart and runs_another(module):
+                unit.do("restart")
     found = brought if module.check_mode else {name: packages.installed(name) for name in brought}
     module.exit_json(changed=bool(actions), actions=actions, packages=found, options=after, diff=diff)
 

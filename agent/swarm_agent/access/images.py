@@ -55,8 +55,7 @@ class HostCopy(NamedTuple):
 
 def named_by(spec: TaskSpec) -> set[str]:
     """All images that a host may fetch for a task."""
-    mounts = spec.container_spec.mounts if spec.container_spec is not None else []
-    names = {*images_of(spec), *(order_of(mount).base for mount in mounts)}
+    names = {*images_of(spec), *(order_of(mount).base for mount in spec.container.mounts)}
     return set(map(image_reference, names - {""}))
 
 

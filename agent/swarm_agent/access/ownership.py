@@ -22,7 +22,7 @@ from swarm_agent.model.routing.routes import wildcard_of
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.service.runs import stack_in
-from swarm_agent.model.specs import ContainerSpec, Mount, ServiceSpec
+from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
 from swarm_agent.model.stack.variables import Variable, VariableRecord
@@ -82,10 +82,6 @@ def stack_of(reader: Reader, obj: Any) -> str:
     return find(reader, obj) if find is not None else ""
 
 
-def container_of(spec: ServiceSpec) -> ContainerSpec:
-    return spec.task_template.container_spec or ContainerSpec()
-
-
 def is_predictable(template: str) -> bool:
     """Whether its values come from the cluster alone. Other templates can read labels, and so give any text."""
     rest, count = _CHOSEN.subn("x", _SERVICE_NAME.sub("x", template))
@@ -113,7 +109,7 @@ class VolumeNames(NamedTuple):
 
 
 def volume_mounts(spec: ServiceSpec) -> Iterator[Mount]:
-    return (mount for mount in container_of(spec).mounts if mount.type == "volume" and mount.source)
+    return (mount for mount in spec.task_template.container.mounts if mount.type == "volume" and mount.source)
 
 
 def find_mounts(spec: ServiceSpec, volume: str) -> list[Mount]:

@@ -28,7 +28,7 @@ from swarm_client.rules.grants import LOST_FOR_GOOD
 
 from . import images
 from .fields import Declared, privileges
-from .ownership import Owners, container_of, stack_of
+from .ownership import Owners, stack_of
 from .privileges import BY_ADMINISTRATOR, NEVER, Privilege, is_root, never
 from .reads import DryRun
 
@@ -108,7 +108,7 @@ def list_lent_objects(grant: Grant, before: Reader, after: Reader) -> list[str]:
     used: list[Network | Secret | Config | None] = []
     for service in after.all(Service) if emptied else ():
         if stack_of(after, service) not in grant.stacks:
-            container = container_of(service.spec)
+            container = service.spec.task_template.container
             used += [after.get(Network, it.target) for it in service.spec.task_template.networks]
             used += [after.get(Secret, it.secret_id) for it in container.secrets]
             used += [after.get(Config, it.config_id) for it in container.configs]

@@ -54,8 +54,7 @@ def _list_images(view: Reader, stack: str, path: str) -> list[str]:
 
     images = set()
     for service in services_of(view, stack):
-        container = service.spec.task_template.container_spec
-        for mount in container.mounts if container is not None else ():
+        for mount in service.spec.task_template.container.mounts:
             if mount.volume_options is not None and mount.volume_options.labels.get(PATH) == path:
                 images.add(image_reference(mount.source if mount.type == CONTENT else files_of(mount)))
     return sorted(image for image in images if repository(image) == BUILDS + stack.lower())

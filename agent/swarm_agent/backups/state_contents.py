@@ -174,8 +174,7 @@ def _unmanaged(view: Reader, service: Service) -> list[str]:
 
 
 def _writes(task: Task, path: str) -> bool:
-    mounts = task.spec.container_spec.mounts if task.spec.container_spec is not None else ()
-    return any(not mount.read_only and mount.source.rstrip("/") == path for mount in mounts)
+    return any(not mount.read_only and mount.source.rstrip("/") == path for mount in task.spec.container.mounts)
 
 
 async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:

@@ -115,8 +115,7 @@ def _has_local_network(task: Task) -> bool:
 
 
 def _own_dns(task: Task) -> tuple[str, ...]:
-    container = task.spec.container_spec
-    dns = container.dns_config if container is not None else None
+    dns = task.spec.container.dns_config
     return tuple(filter(is_address, dns.nameservers)) if dns is not None else ()
 
 

@@ -76,8 +76,7 @@ def _replicas(service: Service) -> str:
 
 
 def _image(service: Service) -> str:
-    container = service.spec.task_template.container_spec
-    return container.image if container is not None else ""
+    return service.spec.task_template.container.image
 
 
 class History:

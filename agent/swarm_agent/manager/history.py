@@ -18,7 +18,7 @@ from swarm_agent.model.levels import V0_6, V0_7, V0_8, V0_9
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.specs import ContainerSpec, NetworkSpec, ServiceSpec
+from swarm_agent.model.specs import NetworkSpec, ServiceSpec
 from swarm_agent.model.stack.deployments import (
     ABANDONED,
     KEPT,
@@ -178,7 +178,7 @@ def keep(id_: str, service: Service, tx: Tx) -> None:
 
 def _blobs(view: Reader, spec: ServiceSpec) -> Iterator[KeptBlob]:
     """The labels of routes and backups name secrets too."""
-    container = spec.task_template.container_spec or ContainerSpec()
+    container = spec.task_template.container
     yield from (KeptBlob(kind="secret", id=it.secret_id, name=it.secret_name) for it in container.secrets)
     yield from (KeptBlob(kind="config", id=it.config_id, name=it.config_name) for it in container.configs)
     yield from (KeptBlob(kind="config", id=it.id, name=it.spec.name) for it in list_page_configs(view, spec))

@@ -7,6 +7,8 @@ Durations are in nanoseconds, sizes in bytes, and CPUs in units of 1e-9 cores.
 
 from __future__ import annotations
 
+import math
+
 from .base import Object, always
 from .times import SECOND
 
@@ -168,6 +170,11 @@ class ContainerSpec(Object, frozen=True):
     ulimits: list[Ulimit] = []
     oom_score_adj: int = 0
 
+    @property
+    def stop_grace_seconds(self) -> int:
+        """Whole seconds that the engine waits between stop signal and SIGKILL; rounded up."""
+        return math.ceil((STOP_GRACE_PERIOD if self.stop_grace_period is None else self.stop_grace_period) / SECOND)
+
 
 # --- tasks -----------------------------------------------------------------------------------------------------------
 
@@ -257,6 +264,11 @@ class TaskSpec(Object, frozen=True):
     log_driver: Driver | None = None
     force_update: int = always(int)
     runtime: str = ""
+
+    @property
+    def container(self) -> ContainerSpec:
+        """The container's spec; an empty one for a task without a container, such as a network attachment."""
+        return self.container_spec or ContainerSpec()
 
 
 # --- services --------------------------------------------------------------------------------------------------------

@@ -32,7 +32,7 @@ _UNITS = ((3600 * SECOND, "h"), (60 * SECOND, "m"), (SECOND, "s"), (SECOND // 10
 def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
     """Render the service as YAML. `redact`: hide what often has passwords: commands, and the values of variables and
     labels. If the stack has stored variables, all but the labels without such a value are always hidden."""
-    spec, container = service.spec, service.spec.task_template.container_spec or specs.ContainerSpec()
+    spec, container = service.spec, service.spec.task_template.container
     networks = spec.task_template.networks or spec.networks
     names = {one.target: network_name(view, one.target) for one in networks}
     stack = spec.labels.get(STACK, "")

@@ -94,12 +94,11 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     failed = max((task for task in tasks if task.status.state in _FAILED), key=age_order, default=None)
     shown = {task.id: block(task) for task in tasks if is_live(task) or occupies_node(task) or task is failed}
     status = service.update_status
-    container = service.spec.task_template.container_spec
     row = ServiceRow(
         id=service.id,
         name=service.spec.name,
         stack=service.spec.labels.get(STACK, ""),
-        image=container.image.partition("@")[0] if container is not None else "",
+        image=service.spec.task_template.container.image.partition("@")[0],
         mode=mode.value,
         wanted=wanted,
         running=running,

@@ -10,7 +10,6 @@ from dataclasses import replace
 from swarm_agent.manager.orchestrator.tasks import changed_ns, is_waiting, restart_ns
 from swarm_agent.manager.predicates import is_held, is_live, still_stops
 from swarm_agent.manager.scheduler.pins import StoreLedger, rival_of
-from swarm_agent.model import specs
 from swarm_agent.model.host.checks import STALLED_AFTER, engine_is_silent
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
@@ -50,7 +49,7 @@ def stalls_at(task: Task) -> int:
     awaits_start = task.status.state is TaskState.READY and is_waiting(task) and not is_held(task)
     if not (awaits_start or task.status.state in _BEFORE_HOST) or not is_live(task):
         return 0
-    container = task.spec.container_spec or specs.ContainerSpec()
+    container = task.spec.container
     return max(changed_ns(task), restart_ns(task)) + (container.stop_grace_period or 0) + STALLED_AFTER * SECOND
 
 

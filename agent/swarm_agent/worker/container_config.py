@@ -9,7 +9,6 @@ between create and start.
 from __future__ import annotations
 
 import base64
-import math
 from collections.abc import Sequence
 from typing import Any
 
@@ -23,7 +22,6 @@ from swarm_agent.model.objects import NetworkAttachment, Task
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import task_options
 from swarm_agent.model.service.runs import RUN_OF
-from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.kept_folders import cleaned
 from swarm_client.rules.address_choice import is_address
 
@@ -93,12 +91,6 @@ def labels(task: Task, spec: specs.ContainerSpec) -> dict[str, str]:
         "com.docker.swarm.service.id": task.service_id,
         "com.docker.swarm.service.name": task.service_name,
     }
-
-
-def stop_grace_seconds(spec: specs.ContainerSpec | None) -> int:
-    """Whole seconds that the engine waits between stop signal and SIGKILL; rounded up."""
-    grace = specs.STOP_GRACE_PERIOD if spec is None or spec.stop_grace_period is None else spec.stop_grace_period
-    return math.ceil(grace / SECOND)
 
 
 def host_ports(task: Task) -> list[specs.PortConfig]:

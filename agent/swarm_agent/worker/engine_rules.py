@@ -44,7 +44,7 @@ def objections(task: Task, nodes: Sequence[Node]) -> Iterator[Objection]:
     """Why the task could run on none of these nodes."""
     values = templates.context(task, Node(id="node"), "host")
     try:
-        container = templates.expand_spec(task.spec.container_spec or ContainerSpec(), values)
+        container = templates.expand_spec(task.spec.container, values)
     except TemplateError as error:
         yield "", str(error)
         return

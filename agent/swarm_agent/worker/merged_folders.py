@@ -33,8 +33,7 @@ Fetch = Callable[[str], Awaitable[str]]
 
 def _mounts(task: Task) -> list[Mount]:
     """One for each volume."""
-    mounts = task.spec.container_spec.mounts if task.spec.container_spec is not None else []
-    return list({mount.source: mount for mount in mounts if is_merged(mount)}.values())
+    return list({mount.source: mount for mount in task.spec.container.mounts if is_merged(mount)}.values())
 
 
 def _service(task: Task) -> str:

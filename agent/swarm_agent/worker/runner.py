@@ -20,7 +20,7 @@ from swarm_agent.system.engine import EngineGone, EngineRefusal
 from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes.errors import VolumeError
 
-from . import container_config, task_state
+from . import task_state
 from .activating import activate_task, read_start_seconds
 from .observe import ContainerPhase, HealthState, endpoint_row
 from .starting import prepare_container, start_container
@@ -52,7 +52,7 @@ class Runner(TrackedTask):
             return None
         allowance = 0.0
         if step in (Step.STOP, Step.STOP_UNHEALTHY):
-            allowance = container_config.stop_grace_seconds(self.task.spec.container_spec)
+            allowance = self.task.spec.container.stop_grace_seconds
         elif step is Step.ACTIVATE:
             allowance = read_start_seconds(self.task)
         mark = step, self.status.state, self.status.err, self.fetching and self.host.puller.advances

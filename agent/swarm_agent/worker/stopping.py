@@ -13,7 +13,6 @@ from swarm_agent.model.network.rows import web_ports
 from swarm_agent.model.volume.project_folders import folder_images
 from swarm_agent.system.engine import EngineError, EngineRefusal
 
-from . import container_config
 from .ending import KILLED
 from .observe import ContainerPhase, ContainerView
 from .sockets import until_drained
@@ -30,10 +29,10 @@ ALL_PORTS = range(1 << 16)
 async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
     """Disable traffic, drain open requests, then stop the container. All of it fits in the stop grace period:
     draining gets up to half, the container gets the rest."""
-    spec = tracked.task.spec.container_spec
-    grace = container_config.stop_grace_seconds(spec)
+    spec = tracked.task.spec.container
+    grace = spec.stop_grace_seconds
     if tracked.host.is_leaving:
-        has_own_grace = spec is not None and spec.stop_grace_period is not None
+        has_own_grace = spec.stop_grace_period is not None
         grace = min(grace, LONGEST_LEAVE_GRACE if has_own_grace else LEAVE_GRACE)
     if tracked.row is not None and (tracked.row.active or tracked.row.early):
         await tracked.host.networks.deactivate(tracked.task.id)

@@ -36,7 +36,7 @@ from swarm_agent.model.specs import (
     Ulimit,
     VolumeOptions,
 )
-from swarm_agent.worker.container_config import attaches, endpoint, plan, stop_grace_seconds
+from swarm_agent.worker.container_config import attaches, endpoint, plan
 
 
 def a_task(spec: ContainerSpec | None = None, **changes: Any) -> Task:
@@ -327,7 +327,7 @@ def test_a_bind_mount_can_be_read_only() -> None:
 
 @pytest.mark.parametrize(("grace", "seconds"), [(None, 10), (0, 0), (1, 1), (1_500_000_000, 2)])
 def test_stop_grace_in_whole_seconds(grace: int | None, seconds: int) -> None:
-    assert stop_grace_seconds(ContainerSpec(stop_grace_period=grace)) == seconds
+    assert ContainerSpec(stop_grace_period=grace).stop_grace_seconds == seconds
 
 
 @pytest.mark.parametrize(

@@ -108,7 +108,7 @@ class ServiceStarts:
 
     async def _spec(self) -> ContainerSpec:
         task = self.copy.task
-        spec = templates.expand_spec(task.spec.container_spec or ContainerSpec(), self._values())
+        spec = templates.expand_spec(task.spec.container, self._values())
         return replace(spec, image=await self.tools.fetch(NeededImage(spec.image, task.registry_auth)))
 
     async def _compare(self, spec: ContainerSpec) -> ProofResult:

@@ -9,7 +9,7 @@ import re
 from msgspec.structs import replace
 
 from swarm_agent.access.advice import describe_exposure
-from swarm_agent.access.ownership import Owners, container_of, stack_of
+from swarm_agent.access.ownership import Owners, stack_of
 from swarm_agent.access.privileges import check_new_allow, is_root, parse_allow
 from swarm_agent.access.writes import root_privileges
 from swarm_agent.model import limits, times
@@ -98,9 +98,9 @@ def _find_users(owners: Owners, entry: str) -> list[ServiceSpec]:
         return [it.spec for it in reader.find(Service, network_id=network.id)]
     specs = (service.spec for service in reader.all(Service))
     if kind in ("bind", "bind-ro"):
-        return [spec for spec in specs if any(it.source == name for it in container_of(spec).mounts)]
+        return [spec for spec in specs if any(it.source == name for it in spec.task_template.container.mounts)]
     if kind == "secret":
-        return [spec for spec in specs if any(it.secret_name == name for it in container_of(spec).secrets)]
+        return [spec for spec in specs if any(it.secret_name == name for it in spec.task_template.container.secrets)]
     return [it.spec for it in reader.find(Service, http_host=name)] if kind == "host" else []
 
 

@@ -14,7 +14,7 @@ from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.objects import Service
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.service.runs import RUN_OF
-from swarm_agent.model.specs import ContainerSpec, ServiceSpec
+from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.deployments import KeptService
 from swarm_agent.store.view import Reader
 from swarm_client.rules.label_rules import IGNORED, Place, Verdict
@@ -73,7 +73,7 @@ def _in(place: Place, labels: Mapping[str, str]) -> Iterator[_Given]:
 
 
 def _of_service(spec: ServiceSpec) -> Iterator[_Given]:
-    container = spec.task_template.container_spec or ContainerSpec()
+    container = spec.task_template.container
     yield from _in(Place.SERVICE, spec.labels)
     yield from _in(Place.TASK, container.labels)
     for mount in container.mounts:

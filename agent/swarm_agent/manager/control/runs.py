@@ -16,7 +16,6 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import DEPENDS_ON
 from swarm_agent.model.service.runs import DETACHED, RUN_OF, RUN_STACK, RunRequest, is_run
 from swarm_agent.model.specs import (
-    ContainerSpec,
     Driver,
     EndpointSpec,
     HealthConfig,
@@ -71,7 +70,7 @@ def create(tx: Tx, request: RunRequest, rng: random.Random) -> tuple[Service, li
 def _template(service: Service, request: RunRequest) -> TaskSpec:
     """Clients and proxies must not find it, so it lacks the ports, aliases, hostname and container's labels."""
     old = service.spec.task_template
-    container = old.container_spec or ContainerSpec()
+    container = old.container
     slots = (service.spec.mode.replicated.replicas if service.spec.mode.replicated else 1) or request.slot
     if not 1 <= request.slot <= slots:
         raise BadRequest(f"service {service.spec.name} has no replica {request.slot}")
@@ -116,14 +115,14 @@ def _managed(view: Reader, service: Service, template: TaskSpec) -> set[str]:
 
 
 def _read_only(template: TaskSpec, names: set[str]) -> TaskSpec:
-    container = template.container_spec or ContainerSpec()
+    container = template.container
     mounts = [replace(it, read_only=True) if it.source in names else it for it in container.mounts]
     return replace(template, container_spec=replace(container, mounts=mounts))
 
 
 def _beside_its_data(view: Reader, service: Service, template: TaskSpec, slot: int) -> TaskSpec:
     """A host's path or an unmanaged volume has other content on each host."""
-    mounts = (template.container_spec or ContainerSpec()).mounts
+    mounts = template.container.mounts
     tasks = [it for it in view.find(Task, service_id=service.id) if it.container_id]
     if not tasks or not any(it.source and it.type in ("", "bind", "volume") for it in mounts):
         return template

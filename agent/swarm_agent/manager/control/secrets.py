@@ -100,9 +100,7 @@ def revive(tx: Tx, id_: str, name: str) -> None:
 
 
 def _references(kind: type[Any], service: Service) -> set[str]:
-    container = service.spec.task_template.container_spec
-    if container is None:
-        return set()
+    container = service.spec.task_template.container
     if kind is Secret:
         return {ref.secret_id for ref in container.secrets}
     return {ref.config_id for ref in container.configs}

@@ -299,9 +299,7 @@ def _check_ingress(view: Reader, spec: ServiceSpec) -> None:
 
 
 def _check_references(view: Reader, spec: ServiceSpec) -> None:
-    container = spec.task_template.container_spec
-    if container is None:
-        return
+    container = spec.task_template.container
     _refuse_missing(view, Secret, [(ref.secret_id, ref.secret_name) for ref in container.secrets])
     _refuse_missing(view, Config, [(ref.config_id, ref.config_name) for ref in container.configs])
 

@@ -288,8 +288,8 @@ class Outbox:
 
 def _files_of(task: Task) -> Iterator[tuple[type[Secret | Config], str]]:
     """The secrets and configs that a task needs until it has ended."""
-    container = task.spec.container_spec
-    if container is not None and not task.status.state.is_terminal:
+    container = task.spec.container
+    if not task.status.state.is_terminal:
         yield from ((Secret, reference.secret_id) for reference in container.secrets)
         yield from ((Config, reference.config_id) for reference in container.configs)
 

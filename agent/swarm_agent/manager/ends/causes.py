@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import math
-
 from swarm_agent.model.objects import ObservedEnd, Task
 from swarm_agent.model.service.ends import OF_MEMORY, EndCause, EndFacts
-from swarm_agent.model.specs import STOP_GRACE_PERIOD, read_memory_limit
+from swarm_agent.model.specs import read_memory_limit
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.times import SECOND
 from swarm_client.rules.words import to_one_line
 
 MAX_DETAIL = 300  # characters
@@ -41,13 +38,8 @@ def collect_facts(task: Task, cause: EndCause) -> EndFacts:
         exit_code=container.exit_code if container is not None and has_code else None,
         detail=to_one_line(task.status.err or task.status.message, MAX_DETAIL) if cause is EndCause.ERROR else "",
         memory_limit=read_memory_limit(task.spec) if cause in OF_MEMORY or seen.lost_process else 0,
-        grace=_read_grace(task) if seen.killed or seen.undrained else 0,
+        grace=task.spec.container.stop_grace_seconds if seen.killed or seen.undrained else 0,
         killed=seen.killed,
         undrained=seen.undrained,
         lost_process=seen.lost_process,
     )
-
-
-def _read_grace(task: Task) -> int:
-    given = task.spec.container_spec.stop_grace_period if task.spec.container_spec is not None else None
-    return math.ceil((STOP_GRACE_PERIOD if given is None else given) / SECOND)

@@ -60,7 +60,7 @@ def finished_slots(service: Service, tasks: Sequence[Task]) -> int:
 def _runs_once(service: Service) -> bool:
     """Restarts or a health check are signs of a server, whose missing task must show."""
     spec = service.spec.task_template
-    check = spec.container_spec.healthcheck if spec.container_spec is not None else None
+    check = spec.container.healthcheck
     is_probed = check is not None and check.test[:1] not in ([], ["NONE"])
     return service.job_status is not None or (restart_policy(spec).condition == "none" and not is_probed)
 

@@ -21,9 +21,7 @@ from .stop_first import finds_room_soon
 
 def has_data(task: Task) -> bool:
     """Whether the task has data on its host, or writes to a volume that other hosts can mount."""
-    container = task.spec.container_spec
-    mounts = container.mounts if container is not None else ()
-    return bool(local_mounts(task.spec) or task.status.written) or any(map(_is_written, mounts))
+    return bool(local_mounts(task.spec) or task.status.written) or any(map(_is_written, task.spec.container.mounts))
 
 
 def _is_written(mount: Mount) -> bool:

@@ -73,10 +73,9 @@ def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
 
 def _keeps_data(service: Service) -> bool:
     """Whether the service has a writable bind mount or local volume."""
-    container = service.spec.task_template.container_spec
-    return container is not None and any(
-        mount.type in ("volume", "bind") and not mount.read_only and not volume_plugin(mount)
-        for mount in container.mounts
+    mounts = service.spec.task_template.container.mounts
+    return any(
+        mount.type in ("volume", "bind") and not mount.read_only and not volume_plugin(mount) for mount in mounts
     )
 
 

@@ -16,7 +16,6 @@ from swarm_agent.model.backup.backups import CLUSTER, BackupState, Job, JobActio
 from swarm_agent.model.backup.proof_messages import ProofOrder, ProofOrders, ServiceCopy
 from swarm_agent.model.backup.proofs import ProofRun, ProofSource, ProofState
 from swarm_agent.model.objects import Config, Node, NodeDescription, Secret, Service
-from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.transfers import Source
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
@@ -67,7 +66,7 @@ def _part(view: Reader, run: ProofRun, source: ProofSource) -> Part:
 
 
 def describe_copy(view: Reader, state: ProofState, run: ProofRun, service: Service) -> ServiceCopy:
-    spec, plan = service.spec.task_template.container_spec or ContainerSpec(), proof_plan_of(service.spec.labels)
+    spec, plan = service.spec.task_template.container, proof_plan_of(service.spec.labels)
     proven, node = state.proven, view.get(Node, run.node_id)
     return ServiceCopy(
         task=replace(new_task(service, run.id, run.started_at), slot=run.slot, node_id=run.node_id, endpoint=None),

@@ -15,8 +15,7 @@ _ON_EVERY_HOST = ("/dev/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/", "/e
 
 def host_folders(task: Task) -> list[str]:
     """The task's bind mounts that may have other files on another host."""
-    container = task.spec.container_spec
-    paths = (posixpath.normpath(one.source) for one in (container.mounts if container else ()) if one.type == "bind")
+    paths = (posixpath.normpath(one.source) for one in task.spec.container.mounts if one.type == "bind")
     return [path for path in paths if not f"{path}/".startswith(_ON_EVERY_HOST)]
 
 

@@ -41,5 +41,4 @@ def mount_data(mount: Mount) -> str:
 
 def beyond_swarm(task: TaskSpec) -> set[str]:
     """The options that no worker below feature level 5 can apply."""
-    mounts = task.container_spec.mounts if task.container_spec is not None else []
-    return {option for mount in mounts for option in options_of(mount)} - _OF_SWARM
+    return {option for mount in task.container.mounts for option in options_of(mount)} - _OF_SWARM

@@ -48,8 +48,9 @@ def is_anonymous(mount: Mount) -> bool:
 def covers(spec: TaskSpec, folder: str) -> bool:
     """Whether the spec mounts something at exactly this folder that is not the task's own. Only that replaces an
     image's VOLUME."""
-    mounts = spec.container_spec.mounts if spec.container_spec is not None else []
-    return any(cleaned(mount.target) == cleaned(folder) and not _goes_with_its_task(mount) for mount in mounts)
+    return any(
+        cleaned(mount.target) == cleaned(folder) and not _goes_with_its_task(mount) for mount in spec.container.mounts
+    )
 
 
 def _goes_with_its_task(mount: Mount) -> bool:

@@ -86,8 +86,7 @@ def order_of(mount: Mount) -> Order:
 
 def donors_of(spec: TaskSpec) -> set[str]:
     """The ids of the tasks whose copies the spec's volumes take over."""
-    mounts = spec.container_spec.mounts if spec.container_spec is not None else []
-    return {order_of(mount).donor for mount in mounts if ORDER in _labels(mount)} - {""}
+    return {order_of(mount).donor for mount in spec.container.mounts if ORDER in _labels(mount)} - {""}
 
 
 def request_of(mount: Mount) -> str:

@@ -25,7 +25,7 @@ MAX_WRITTEN = 5
 
 
 def content_mounts(spec: TaskSpec) -> list[Mount]:
-    return [it for it in spec.container_spec.mounts if it.type == CONTENT] if spec.container_spec is not None else []
+    return [it for it in spec.container.mounts if it.type == CONTENT]
 
 
 def is_data(mount: Mount) -> bool:
@@ -34,8 +34,7 @@ def is_data(mount: Mount) -> bool:
 
 def folder_images(spec: TaskSpec) -> list[str]:
     """The images with the files of a task's content and merged folders."""
-    mounts = spec.container_spec.mounts if spec.container_spec is not None else []
-    merged = [files_of(mount) for mount in mounts if is_merged(mount)]
+    merged = [files_of(mount) for mount in spec.container.mounts if is_merged(mount)]
     return [*(mount.source for mount in content_mounts(spec)), *filter(None, merged)]
 
 

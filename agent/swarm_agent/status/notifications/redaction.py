@@ -61,7 +61,6 @@ class Redactor:
         yield from map(secret_text, self._view.all(Secret))
         for service in self._view.all(Service):
             for spec in filter(None, (service.spec, service.previous_spec)):
-                container = spec.task_template.container_spec
-                for name, _, value in (entry.partition("=") for entry in (container.env if container else ())):
+                for name, _, value in (entry.partition("=") for entry in spec.task_template.container.env):
                     if _PRIVATE.search(name) or _IN_URLS.search(value):
                         yield value

@@ -38,8 +38,7 @@ async def list_logins(context: LocalContext) -> Response:
     for node in sorted(managers, key=lambda node: node.description.hostname):
         answer = answers.get(node.id, f"the host is {node.status.state}")
         login = ManagerLogin(unchecked=[answer]) if isinstance(answer, str) else answer
-        hostname = node.description.hostname or node.id
-        logins.append(replace(login, node=node.id, hostname=hostname, address=node.status.addr))
+        logins.append(replace(login, node=node.id, hostname=node.display_name, address=node.status.addr))
     return json_response(logins)
 
 

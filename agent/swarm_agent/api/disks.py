@@ -151,7 +151,7 @@ def _choose_nodes(context: LocalContext, view: Reader) -> list[Node]:
 
 async def _ask_host(context: LocalContext, node: Node, kind: type[T], method: str, call: str, seconds: float) -> T:
     """Return the answer of a node's agent. Raises ClusterError."""
-    name = node.description.hostname or node.id
+    name = node.display_name
     if node_is_lost(node):
         raise Unavailable(f"{name} is down")
     async with EngineHttp(name, partial(context.node.connect_engine, node.id, agent=True)) as agent:

@@ -249,7 +249,7 @@ async def push_image(context: Context) -> Response:
     if wanted.start:
         context.manager.images.order(wanted.reference, [node.id for node in nodes])
     outcome = context.manager.images.outcome(wanted.reference)
-    names = {node.id: node.description.hostname or node.id for node in nodes}
+    names = {node.id: node.display_name for node in nodes}
     # By host name: "done", an error, or "" while in progress.
     return json_response({"Outcome": {names[id_]: end for id_, end in outcome.items() if id_ in names}})
 

@@ -142,7 +142,7 @@ class HostAnswer:
     """One host's answer, read a chunk at a time. `lines` are encoded LogLines that wait for their turn."""
 
     def __init__(self, node: Node, chunks: AsyncGenerator[bytes, None]) -> None:
-        self.node_id, self.name, self.chunks = node.id, node.description.hostname or node.id, chunks
+        self.node_id, self.name, self.chunks = node.id, node.display_name, chunks
         self.sources: LogNotice | None = None
         self.lines: list[bytes] = []
         self.notices: list[LogNotice] = []

@@ -80,7 +80,7 @@ async def rebalance(context: Context) -> Response:
         simulate_moves, nodes, tasks, services, explicit=bool(wanted.service), now=time.time_ns()
     )
     names = {service.id: service.spec.name for service in services}
-    hosts = {node.id: node.description.hostname or node.id for node in nodes}
+    hosts = {node.id: node.display_name for node in nodes}
     if moves and not wanted.dry_run:
         await context.store.update(lambda tx: set_requests(tx, sorted({move.service_id for move in moves}), tx.now))
     answer = RebalanceAnswer(

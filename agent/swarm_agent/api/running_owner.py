@@ -16,7 +16,7 @@ def refuse_second_writer(context: Context, view: Reader, name: str) -> None:
     volume = by_name(view, name)
     owner = view.get(Node, volume.node_id) if volume is not None else None
     if owner is not None and node_is_lost(owner) and context.manager.liveness(owner.id):
-        host = owner.description.hostname or owner.id
+        host = owner.display_name
         raise Conflict(
             f"{host} still runs: the leader has no contact with it, but other hosts do. Volume {name} would get a "
             f"second writer. Repair the link (see swarm status), or switch {host} off and try again in half a minute"

@@ -75,7 +75,7 @@ class ClusterFacts:
 
     def host(self, node_id: str) -> str:
         node = self.nodes.get(node_id)
-        return (node.description.hostname or node.id) if node is not None else node_id
+        return node.display_name if node is not None else node_id
 
     def of_service(self, service_id: str) -> dict[SlotKey, list[Task]]:
         """A service's tasks by slot, oldest first."""

@@ -359,6 +359,11 @@ class Node(Declared, frozen=True):
     # What the host's checks have found, as of their last results.
     faults: list[Fault] = msgspec.field(default_factory=list, name="_Faults")
 
+    @property
+    def display_name(self) -> str:
+        """The hostname, or the id of a node that has not reported one."""
+        return self.description.hostname or self.id
+
 
 class Secret(Stored, frozen=True):
     KIND: ClassVar[str] = "secret"

@@ -52,7 +52,7 @@ def _checks(view: Reader, now: int) -> list[str]:
 
 
 def _disks_and_images(view: Reader) -> list[str]:
-    short = {node.description.hostname or node.id: 1 for node in view.all(Node) if disk_is_short(node)}
+    short = {node.display_name: 1 for node in view.all(Node) if disk_is_short(node)}
     missing = {it.spec.name: count for it in view.all(Service) if (count := len(missing_images(view, it)))}
     return [
         gauges("swarm_node_disk_short", "1 while a disk is short of space or inodes.", "host", short),

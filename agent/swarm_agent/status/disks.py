@@ -16,7 +16,7 @@ KIND = "disk"
 def problems(view: Reader, now: int) -> Iterator[Problem]:
     """One for each host. That of a lost host stays, because nobody knows that it has ended."""
     for node in filter(disk_is_short, view.all(Node)):
-        name, found = node.description.hostname or node.id, node.description.short_disks
+        name, found = node.display_name, node.description.short_disks
         full = any(it.full for it in found)
         lacking = " and ".join(dict.fromkeys(it.resource for it in found if it.full == full))
         yield Problem(

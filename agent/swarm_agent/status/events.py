@@ -95,7 +95,7 @@ def rows_of_node(node: Node) -> list[EventRow]:
     """The row for the node's last certificate renewal, if any."""
     if not node.renewed_at:
         return []
-    text = f"The certificate of {node.description.hostname or node.id} was renewed"
+    text = f"The certificate of {node.display_name} was renewed"
     id_ = f"{node.renewed_at}.{node.id}.certificate"
     return [EventRow(id=id_, time=node.renewed_at, text=text, kind="certificate", node=node.id)]
 

@@ -27,7 +27,9 @@ def current(view: Reader, own: OwnFaults | None = None) -> Iterator[tuple[Node, 
     """The faults that no other problem explains. A lost host explains those of it and about it, and a failed engine or
     disk explains stalled tasks."""
     own = own or {}
-    for node in sorted((node for node in view.all(Node) if node.faults or node.id in own), key=_name):
+    for node in sorted(
+        (node for node in view.all(Node) if node.faults or node.id in own), key=lambda it: it.display_name
+    ):
         for fault in causes_of_silence(node) if node_is_lost(node) else (*node.faults, *own.get(node.id, ())):
             peer = view.get(Node, fault.peer)
             names_lost_host = bool(fault.peer) and node_is_lost(peer) and not (peer and shows_peer_runs(fault))
@@ -51,7 +53,7 @@ def problems(view: Reader, own: OwnFaults | None = None) -> Iterator[Problem]:
 
 
 def _problem(node: Node, fault: Fault, peer: Node | None) -> Problem:
-    meaning, names = meaning_of(fault), (_name(node), _name(peer) if peer else "")
+    meaning, names = meaning_of(fault), (node.display_name, peer.display_name if peer else "")
     reason = reason_for(fault, *names)
     if fault.check == LINK and peer is not None and node_is_lost(peer):
         effect = "its tasks are replaced, and those with managed volumes wait"
@@ -59,12 +61,8 @@ def _problem(node: Node, fault: Fault, peer: Node | None) -> Problem:
     return Problem(
         kind=fault.check,
         id="/".join(filter(None, (*sorted((node.id, fault.peer)), fault.subject))),
-        name=_name(node),
+        name=node.display_name,
         text=worded(meaning.text, fault, *names),
         reason=reason,
         severity=meaning.severity,
     )
-
-
-def _name(node: Node) -> str:
-    return node.description.hostname or node.id

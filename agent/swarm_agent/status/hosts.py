@@ -43,7 +43,7 @@ def node_problem(node: Node, now: int) -> Problem | None:
     """Why the node needs attention, if it does. (A node of unknown state has not reported to a new leader yet.)"""
     if node.status.state not in ("down", "disconnected"):
         return None
-    name, text = node.description.hostname or node.id, f"the host is {node.status.state}"
+    name, text = node.display_name, f"the host is {node.status.state}"
     reason = node.status.message
     if node.certified_until and parse_rfc3339(node.certified_until) < now:
         reason = (

@@ -36,6 +36,7 @@ from swarm_agent.manager.predicates import (
     node_is_lost,
     occupies_node,
 )
+from swarm_agent.manager.volumes.records import hostname
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import OF_MEMORY
@@ -270,5 +271,4 @@ def _lost(view: Reader, service: Service, coming: Sequence[Task]) -> str:
 
 def host_name(view: Reader, node_id: str) -> str:
     """The node's display name: its hostname, or else its id."""
-    node = view.get(Node, node_id)
-    return (node.description.hostname or node.id) if node is not None else node_id or "a host"
+    return hostname(view, node_id) or "a host"

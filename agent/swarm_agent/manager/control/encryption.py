@@ -47,7 +47,7 @@ def check_change(view: Reader, labels: Mapping[str, str], stored: Mapping[str, s
 
 
 def _refusal(nodes: Iterable[Node]) -> str:
-    unable = sorted(_name(node) + _excuse(node) for node in nodes if not can_encrypt(node))
+    unable = sorted(node.display_name + _excuse(node) for node in nodes if not can_encrypt(node))
     return f"cannot turn encryption on, because {_listed(unable)} cannot encrypt: {REMEDY}" if unable else ""
 
 
@@ -99,11 +99,11 @@ def _blocked(cluster: Cluster, nodes: Sequence[Node]) -> list[str]:
     if cluster.encryption is not EncryptionStage.PREPARED or goal_of(cluster) is not EncryptionStage.OFF:
         return []
     sound = [node for node in nodes if node.status.state != "down" and not _told(node).problem]
-    names = {_address(node): _name(node) for node in sound}
+    names = {_address(node): node.display_name for node in sound}
     found = []
     for node in sound:
         if others := [names[address] for address in _told(node).unanswered if address in names]:
-            found.append(f"{_name(node)} gets no answer in clear text from {', '.join(others)}")
+            found.append(f"{node.display_name} gets no answer in clear text from {', '.join(others)}")
     return found
 
 
@@ -152,11 +152,11 @@ class EncryptionReport(msgspec.Struct, frozen=True, rename=api_name):
 
 def report(view: Reader) -> EncryptionReport:
     """What the hosts have reported, beside the setting."""
-    cluster, nodes = view.cluster() or Cluster(), sorted(view.all(Node), key=_name)
+    cluster, nodes = view.cluster() or Cluster(), sorted(view.all(Node), key=lambda it: it.display_name)
     goal, stage = goal_of(cluster), cluster.encryption
     entries = [_entry(node) for node in nodes]
     behind = [node for node, entry in zip(nodes, entries, strict=True) if entry.stage != stage]
-    waiting = [_name(node) for node in behind if node.status.state != "down"]
+    waiting = [node.display_name for node in behind if node.status.state != "down"]
     public = [f"{entry.hostname} ({entry.address})" for entry in entries if is_public(entry.address)]
     is_exposed = bool(public) and len(nodes) > 1 and goal is EncryptionStage.OFF
     blocked = "; ".join(_blocked(cluster, nodes)[:MAX_NAMES])
@@ -176,7 +176,7 @@ def report(view: Reader) -> EncryptionReport:
 def _entry(node: Node) -> EncryptionOfNode:
     told = _told(node)
     stage = told.stage if node.status.state == "ready" else "unknown"
-    return EncryptionOfNode(node.id, _name(node), _address(node), can_encrypt(node), stage, told.driver)
+    return EncryptionOfNode(node.id, node.display_name, _address(node), can_encrypt(node), stage, told.driver)
 
 
 class EncryptionTrouble(NamedTuple):
@@ -193,13 +193,13 @@ def troubles(view: Reader) -> Iterator[EncryptionTrouble]:
     nodes = view.all(Node)
     port = ((view.cluster() or Cluster()).data_path_port or DEFAULT_DATA_PATH_PORT) + 1
     for node in nodes:
-        told, name = node.description.encryption, _name(node)
+        told, name = node.description.encryption, node.display_name
         if told is None or node.status.state != "ready":
             continue
         if told.problem:
             yield EncryptionTrouble(node.id, name, f"{name} cannot encrypt", told.problem)
         elif told.silent:
-            names = {_address(other): _name(other) for other in nodes}
+            names = {_address(other): other.display_name for other in nodes}
             others = ", ".join(names.get(address, address) for address in told.silent)
             yield EncryptionTrouble(node.id, name, f"{name} gets no answer from WireGuard on {others}", _opening(port))
 
@@ -211,10 +211,6 @@ def _opening(port: int) -> str:
 def _address(node: Node) -> str:
     """The node's address on the data path."""
     return next((use.subnet.partition("/")[0] for use in node.host_uses if use.kind == MEMBER), node.status.addr)
-
-
-def _name(node: Node) -> str:
-    return node.description.hostname or node.id
 
 
 def _listed(names: list[str]) -> str:

@@ -42,7 +42,7 @@ def require(view: Reader, level: int, feature: str) -> None:
 
 
 def _name(node: Node) -> str:
-    name = node.description.hostname or node.id
+    name = node.display_name
     return f"{name} (down; or remove the node)" if node.status.state == "down" else name
 
 

@@ -64,7 +64,7 @@ def _check_no_other_reboot(tx: Tx) -> None:
     for other in tx.all(Node):
         if reboots.LABEL in other.spec.labels:
             raise FailedPrecondition(
-                f"the reboot of {other.description.hostname or other.id} has not ended; wait for it, "
+                f"the reboot of {other.display_name} has not ended; wait for it, "
                 "or see swarm host ls if it was interrupted"
             )
 

@@ -141,8 +141,7 @@ def check_removal(view: Reader, node: Node) -> None:
     if names and node.spec.labels.get(LABEL) != ABANDON:
         more = f" and {len(names) - levels.MAX_NAMES} more" if len(names) > levels.MAX_NAMES else ""
         raise FailedPrecondition(
-            f"node {node.description.hostname or node.id} owns the managed volumes "
-            f"{', '.join(names[: levels.MAX_NAMES])}{more}",
+            f"node {node.display_name} owns the managed volumes {', '.join(names[: levels.MAX_NAMES])}{more}",
             remedy=f"move, recover or remove them with swarm volume, "
             f"or give up their data with: swarm docker node update --label-add {LABEL}={ABANDON} {node.id}",
         )

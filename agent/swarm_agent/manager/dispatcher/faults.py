@@ -79,7 +79,7 @@ class FaultRecorder(BackgroundLoop):
             await asyncio.sleep(PAUSE)
 
     def _look(self, nodes: Sequence[Node]) -> None:
-        names = {node.id: node.description.hostname or node.id for node in nodes}
+        names = {node.id: node.display_name for node in nodes}
         self._differences = self._clocks.judge(lambda id_: names.get(id_, id_))
         missing = (id_ for id_ in names if not _is_complete(self._reports.get(id_)) and self._connected(id_))
         self._unreported = {id_: self._unreported.get(id_, 0) + 1 for id_ in missing}

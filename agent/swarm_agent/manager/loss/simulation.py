@@ -51,7 +51,7 @@ class LossSimulation:
     @property
     def host(self) -> str:
         """The lost hosts in a sentence."""
-        return join_names(sorted(node.description.hostname or node.id for node in self.nodes))
+        return join_names(sorted(node.display_name for node in self.nodes))
 
     @property
     def these(self) -> str:

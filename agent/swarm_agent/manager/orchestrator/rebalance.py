@@ -137,7 +137,7 @@ def _gain(service_id: str, labels: Sequence[str], counts: Counter[Part], source:
 
 
 def _name(info: NodeInfo) -> str:
-    return info.node.description.hostname or info.id
+    return info.node.display_name
 
 
 def simulate_moves(

@@ -20,7 +20,7 @@ def floating_addresses(view: Reader) -> list[FloatingStatus]:
         if state is not None and (floating := state.report.floating) is not None:
             hosts = found.setdefault(floating.address, {one: [] for one in FloatingState})
             if not node_is_lost(node):
-                hosts[floating.state].append(node.description.hostname or node.id)
+                hosts[floating.state].append(node.display_name)
     return [_status(address, hosts) for address, hosts in sorted(found.items())]
 
 

@@ -174,7 +174,7 @@ def _about(address: str, answer: PortAnswer, nodes: Sequence[Node]) -> str:
     )
     if not owners:
         return f"which is not a host of this cluster, and {symptom}"
-    host = owners[-1].description.hostname or owners[-1].id
+    host = owners[-1].display_name
     if not is_router(owners[-1]):
         return f"which is {host}, but that host is not a router"
     return f"which is the router {host}, but {symptom}"

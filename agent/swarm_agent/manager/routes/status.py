@@ -108,7 +108,7 @@ class RouteFacts:
             state, error = "failing", report.error
         else:
             state, error = "ready" if report.digest == digest else "updating", ""
-        hostname = node.description.hostname or node.id
+        hostname = node.display_name
         return RouterStatus(node.id, hostname, node.status.addr, state, report.version, error)
 
     def _route(

@@ -179,7 +179,7 @@ def reason_for(fault: Fault, host: str, peer: str = "") -> str:
 
 def refusals(node: Node) -> list[str]:
     """Why its faults keep new tasks from the node."""
-    host = node.description.hostname or node.id
+    host = node.display_name
     return [worded(meaning_of(it).text, it, host) for it in node.faults if effect_of(it) >= Effect.REFUSE]
 
 

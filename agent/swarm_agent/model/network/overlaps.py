@@ -95,7 +95,7 @@ def moved_into(networks: Iterable[Network], old: Node, new: Node) -> str:
     of a member, so one node could otherwise take a network from all others."""
     known = {use.subnet for use in uses_of(old) if use.kind == MEMBER}
     added = [use for use in uses_of(new) if use.kind == MEMBER and use.subnet not in known]
-    found = find(networks, {new.description.hostname or new.id: added}) if added else []
+    found = find(networks, {new.display_name: added}) if added else []
     return f"{found[0].problem}; give the host another address, or {found[0].remedy}" if found else ""
 
 

@@ -120,7 +120,7 @@ class ImageCalls:
         return ImageOffer(
             ticket=tickets.issue(cluster.row_key, node_id, "image", found.image, time.time()),
             exact=digest_in(reference) == found.image,
-            sources=[Source(id_, _name(nodes[id_]), nodes[id_].status.addr) for id_ in chosen if id_ != node_id],
+            sources=[Source(id_, nodes[id_].display_name, nodes[id_].status.addr) for id_ in chosen if id_ != node_id],
         )
 
     async def _choose(
@@ -201,7 +201,7 @@ class ImageCalls:
         if image or not everywhere:
             return Lookup(image)
         if silent:
-            reasons = [f"cannot ask {_name(nodes[node_id])} for it: {why}" for node_id, why in silent.items()]
+            reasons = [f"cannot ask {nodes[node_id].display_name} for it: {why}" for node_id, why in silent.items()]
             return Lookup("", "; ".join(reasons[:NAMED]), is_undecided=True)
         return Lookup("", _explain_missing(wanted, self._manager.store.view().all(Node), answers))
 
@@ -274,15 +274,11 @@ def _explain_missing(wanted: Wanted, nodes: Iterable[Node], answers: Answers) ->
     if found and not usable:
         built_for = ", ".join(sorted({info.architecture for info in found.values()}))
         return f"other hosts have it only for {built_for}, and this host is {wanted.architecture}"
-    workers = [_name(node) for node in nodes if node.id in usable]
+    workers = [node.display_name for node in nodes if node.id in usable]
     if workers:
         return (
             f"only workers have the image ({', '.join(workers)}); if you trust that copy, "
             f"run: swarm image push {wanted.reference} --from {workers[0]}"
         )
-    down = [_name(node) for node in nodes if node.status.state != "ready"]
+    down = [node.display_name for node in nodes if node.status.state != "ready"]
     return "no other host has it" + (f", but these hosts are down: {', '.join(down)}" if down else "")
-
-
-def _name(node: Node) -> str:
-    return node.description.hostname or node.id

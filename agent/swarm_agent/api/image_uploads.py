@@ -34,7 +34,7 @@ from swarm_agent.model.errors import BadRequest, Conflict, Unavailable
 from swarm_agent.model.image.images import BUILDS, BuildNote
 from swarm_agent.model.objects import Node
 from swarm_agent.system.engine import EngineError, EngineHttp
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import run_blocking
 
 from .context import LocalContext, Upload
 from .engine_queries import engine_of
@@ -113,13 +113,13 @@ async def upload(context: LocalContext, may_build_on: MayBuildOn = lambda _: Tru
             folder, data_root = Path(scratch), await asyncio.to_thread(engine.folder)
             check_space(sum(head.sizes), folder, data_root)
             paths = await body.save(head.sizes, folder)
-            uploaded = await asyncio.wrap_future(in_thread(partial(uploads.examine, paths)))
+            uploaded = await run_blocking(partial(uploads.examine, paths))
             check_space(sum(layer.size for layer in uploaded), folder, data_root)
             omitted = diff_ids[: len(diff_ids) - len(uploaded)]
             base, copied = await _read_base(context, stack, omitted, may_build_on, folder) if omitted else (None, [])
             contents = uploads.assemble(head.configuration or uploads.imported(uploaded), base, uploaded)
             files = {file.layer: file for file in (*copied, *(layer.file for layer in uploaded))}
-            await asyncio.wrap_future(in_thread(partial(engine.load, list(pack(contents, tag, files.values())))))
+            await run_blocking(partial(engine.load, list(pack(contents, tag, files.values()))))
     except ValueError as error:
         raise BadRequest(f"invalid upload: {error}") from None
     except OSError as error:
@@ -138,7 +138,7 @@ async def _read_base(
     try:
         if not base.node_id:
             read = partial(EngineArchive(Path(context.engine.socket)).layers, base.image, folder)
-            return (await asyncio.wrap_future(in_thread(read)))[0], []
+            return (await run_blocking(read))[0], []
         contents = await _copy_image(context, base, folder)
     except (EngineError, OSError, ValueError) as error:
         raise Conflict(f"{NEEDS_ALL}: cannot read image {base.image}: {error}") from None
@@ -157,7 +157,7 @@ async def _copy_image(context: LocalContext, base: _BaseImage, folder: Path) -> 
                 if file.tell() > limits.UPLOAD.most:
                     raise ValueError(limits.refusal(limits.UPLOAD, file.tell()))
         file.seek(0)
-        contents = await asyncio.wrap_future(in_thread(partial(unpack, file, folder, base.image)))
+        contents = await run_blocking(partial(unpack, file, folder, base.image))
     (folder / "base").unlink()
     return contents
 

@@ -24,7 +24,7 @@ from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
 from swarm_agent.store.view import Reader
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import run_blocking
 
 from .context import Context
 from .message import Response, json_response
@@ -42,7 +42,7 @@ async def report(context: Context) -> Response:
     work = partial(
         predict, objects, addresses, time.time_ns(), only=only, stack=stack, has_time=lambda: time.monotonic() < end
     )
-    return json_response(await asyncio.wrap_future(in_thread(work)))
+    return json_response(await run_blocking(work))
 
 
 async def joint(context: Context) -> Response:
@@ -57,7 +57,7 @@ async def joint(context: Context) -> Response:
         raise BadRequest("give either nodes, as names or ids with commas between them, or all=1")
     objects = [one for kind in KINDS for one in view.all(kind)]
     work = partial(predict_together, objects, await _resolve(names), time.time_ns(), nodes)
-    return json_response(await asyncio.wrap_future(in_thread(work)))
+    return json_response(await run_blocking(work))
 
 
 def _running_node(view: Reader, term: str) -> Node:
@@ -77,7 +77,7 @@ async def of_reboot(context: Context) -> Response:
     names = {name for _service, wanted in routed(view) if with_names for name in wanted.hosts}
     objects = [one for kind in KINDS for one in view.all(kind)]
     work = partial(absence.predict, objects, await _resolve(names), time.time_ns(), node)
-    return json_response(await asyncio.wrap_future(in_thread(work)))
+    return json_response(await run_blocking(work))
 
 
 async def _resolve(names: set[str]) -> dict[str, list[str]]:
@@ -87,7 +87,7 @@ async def _resolve(names: set[str]) -> dict[str, list[str]]:
     async def ask(name: str) -> None:
         with contextlib.suppress(OSError, UnicodeError):
             async with asyncio.timeout(TIME_FOR_NAMES), slots:
-                found[name] = await asyncio.wrap_future(in_thread(lambda: probe.resolve(name.replace("*", "any-name"))))
+                found[name] = await run_blocking(lambda: probe.resolve(name.replace("*", "any-name")))
 
     await asyncio.gather(*map(ask, names))
     return found

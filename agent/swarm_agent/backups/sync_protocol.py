@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import run_blocking
 from swarm_agent.transfers.tunnel import Tunnel
 
 from . import room
@@ -81,7 +81,7 @@ _REQUEST: Any = SyncGet | SyncCheck | SyncPrepare | SyncPut | SyncDelete | SyncE
 
 async def on_disk(work: Callable[..., T], *arguments: object) -> T:
     """Run a method of a repository. A cancelled call waits for it, so that the next job has the folder to itself."""
-    thread = asyncio.wrap_future(in_thread(partial(work, *arguments)))
+    thread = run_blocking(partial(work, *arguments))
     try:
         return await asyncio.shield(thread)
     except asyncio.CancelledError:

@@ -28,7 +28,7 @@ from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.system.background import end, spawn
 from swarm_agent.system.engine import EngineError, EngineHttp
 from swarm_agent.transfers.connection import TransferServer
-from swarm_agent.transfers.threads import in_thread, threadsafe
+from swarm_agent.transfers.threads import run_blocking, threadsafe
 from swarm_agent.transfers.tickets import SourceError
 
 from . import exchange
@@ -201,7 +201,7 @@ class ImageSharing:
             return False
         for _ in range(2):
             try:
-                await asyncio.wrap_future(in_thread(partial(receiver.download, OwnLayers(*spare), "this host")))
+                await run_blocking(partial(receiver.download, OwnLayers(*spare), "this host"))
             except (OSError, SourceError) as failure:
                 log.info("image %s could not be loaded from its spare copy: %s", receiver.tag, failure)
             else:
@@ -220,7 +220,7 @@ class ImageSharing:
         writer, own = SpareWriter(self.spares, image, limit), ""
         try:
             if (info := await find(self.engine, image)) is not None:
-                return await asyncio.wrap_future(in_thread(partial(self._export, image, info.size, writer)))
+                return await run_blocking(partial(self._export, image, info.size, writer))
         except ImageUnavailable:
             raise
         except (EngineError, OSError, SourceError) as failure:
@@ -255,7 +255,7 @@ class ImageSharing:
             for source in offer.sources:
                 names[source.node_id] = source.hostname
                 try:
-                    await asyncio.wrap_future(in_thread(partial(self._download, receiver, source, offer.ticket)))
+                    await run_blocking(partial(self._download, receiver, source, offer.ticket))
                 except (OSError, SourceError) as failure:
                     log.info("image %s from %s: %s", reference, source.hostname, failure)
                     failures[source.node_id] = str(failure) or type(failure).__name__

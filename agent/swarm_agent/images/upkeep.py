@@ -16,7 +16,7 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -26,7 +26,7 @@ from swarm_agent.model.image.images import BUILDS, BuildNote
 from swarm_agent.model.objects import DiskShortage
 from swarm_agent.system.background import end, is_set_within, spawn
 from swarm_agent.system.engine import EngineError, EngineHttp
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import run_blocking
 
 from . import build_cache, containerd_store
 from .arrivals import BUILT, STAGE, Arrival
@@ -40,7 +40,6 @@ from .spares import CopyTooLarge
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 PERIOD = 20.0  # seconds between passes that nothing has asked for
 PAUSE = 0.1  # seconds between any two passes
@@ -171,7 +170,7 @@ class ImageUpkeep:
         self._failures = {image: it for image, it in self._failures.items() if image in wanted}
         self._unordered = {it: self._unordered.get(it, now) for it in self._spares.begun() - wanted.keys() - busy}
         for image in (it for it, since in self._unordered.items() if now - since >= LINGER):
-            await _blocking(partial(self._spares.remove, image))
+            await run_blocking(partial(self._spares.remove, image))
         for image in sorted(wanted.keys() - busy - await asyncio.to_thread(self._spares.complete)):
             _, failed, wait = self._failures.get(image, ("", now, 0.0))
             if now >= failed + wait:
@@ -201,7 +200,7 @@ class ImageUpkeep:
             try:
                 await self._sharing.make_spare(image, reference, limit)
             except Exception:
-                await _blocking(partial(self._spares.remove, image))  # the next in the queue may need the space
+                await run_blocking(partial(self._spares.remove, image))  # the next in the queue may need the space
                 raise
         log.info("made a spare copy of image %s", reference)
         self._failures.pop(image, None)
@@ -209,7 +208,7 @@ class ImageUpkeep:
     async def _scrub_spares(self) -> None:
         if time.monotonic() - self._scrubbed >= SCRUB or self._sharing.doubts_spares:
             self._scrubbed, self._sharing.doubts_spares = time.monotonic(), False
-            await _blocking(self._spares.scrub)
+            await run_blocking(self._spares.scrub)
             self._copy_now.set()
 
     async def _trim(self) -> None:
@@ -218,10 +217,6 @@ class ImageUpkeep:
             self._trimmed, self._has_built = time.monotonic(), False
             room = min(build_cache.SHARE * room_of(self._data_root)[SPACE].total, build_cache.MOST)
             await self._cache.trim(0 if self._short else room, time.time() - self._keep)
-
-
-async def _blocking(work: Callable[[], T]) -> T:
-    return await asyncio.wrap_future(in_thread(work))
 
 
 async def _repeat(step: Callable[[], Awaitable[Any]], wake: asyncio.Event) -> None:

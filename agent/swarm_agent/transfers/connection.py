@@ -30,7 +30,7 @@ from swarm_agent.pki.authority import identity_of_der
 from swarm_client.rules.words import format_size
 
 from . import tickets
-from .threads import in_thread, threadsafe
+from .threads import run_blocking, threadsafe
 from .tickets import SourceError
 
 log = logging.getLogger(__name__)
@@ -172,7 +172,7 @@ class TransferServer(Generic[R]):
             writer.transport.abort()  # closes only the event loop's descriptor
             try:
                 # The thread gets its own duplicate, because TLS takes over the socket that it wraps.
-                await asyncio.wrap_future(in_thread(partial(self._serve, connection.dup(), threadsafe(proven))))
+                await run_blocking(partial(self._serve, connection.dup(), threadsafe(proven)))
             except OSError as error:
                 log.debug("a host disconnected during the transfer of its %s: %s", self.kind.name, error)
             except asyncio.CancelledError:

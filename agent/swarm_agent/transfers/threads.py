@@ -27,6 +27,11 @@ def in_thread(work: Callable[[], T]) -> Future[T]:
     return future
 
 
+def run_blocking(work: Callable[[], T]) -> asyncio.Future[T]:
+    """Like `in_thread`, for a caller that awaits the result."""
+    return asyncio.wrap_future(in_thread(work))
+
+
 def threadsafe(callback: Callable[..., object]) -> Callable[..., Any]:
     """Wrap a callback so that a thread can call it. It runs in this event loop."""
     return partial(asyncio.get_running_loop().call_soon_threadsafe, callback)

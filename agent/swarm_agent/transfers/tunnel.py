@@ -24,7 +24,7 @@ import msgspec
 from swarm_agent.pki.authority import identity_of_der
 
 from .connection import CONNECT_TIMEOUT, READ_TIMEOUT, WELCOME
-from .threads import in_thread
+from .threads import run_blocking
 
 T = TypeVar("T")
 
@@ -87,7 +87,7 @@ class Tunnel:
             yield self
 
     async def _run(self, work: Callable[[], T]) -> T:
-        thread = asyncio.wrap_future(in_thread(work))
+        thread = run_blocking(work)
         try:
             return await asyncio.shield(thread)
         except asyncio.CancelledError:

@@ -28,7 +28,7 @@ from swarm_agent.pki.authority import new_key
 from swarm_agent.pki.sites import SiteCertificate, read_site, thumbprint
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import in_thread, run_blocking
 from swarm_client.rules.words import to_one_line
 
 from . import schedule
@@ -55,20 +55,16 @@ ATTEMPTS = {Lost.NOTHING: 5, Lost.PERHAPS_ORDER: 2}
 _BINDING_KEY = re.compile(r"[A-Za-z0-9_+/-]+=*")
 
 
-async def _blocking(work: Callable[[], T]) -> T:
-    return await asyncio.wrap_future(in_thread(work))
-
-
 async def _repeated(step: Callable[[], T]) -> T:
     """Take a step of an order, and repeat it while its failure may pass."""
     for pause in RETRIES:
         try:
-            return await _blocking(step)
+            return await run_blocking(step)
         except Refusal as refusal:
             if not refusal.may_pass or refusal.wait > LONGEST_RETRY:
                 raise
             await asyncio.sleep(max(pause, refusal.wait / SECOND))
-    return await _blocking(step)
+    return await run_blocking(step)
 
 
 class Orders:
@@ -102,7 +98,7 @@ class Orders:
         """Ask when to renew. Without an answer, the stored time stands."""
         try:
             async with self._client(settings) as client:
-                renew_at, ask_in = await _blocking(lambda: client.advice(record.chain))
+                renew_at, ask_in = await run_blocking(lambda: client.advice(record.chain))
         except Refusal as refusal:
             log.info("no renewal advice for %s: %s", record.id, refusal)
             renew_at, ask_in = None, schedule.HOUR
@@ -146,7 +142,7 @@ class Orders:
     @asynccontextmanager
     async def _client(self, settings: RouterSettings) -> AsyncIterator[AcmeClient]:
         key = issuers_of(self._store.view()).account_key
-        module = await _blocking(lambda: importlib.import_module(f"{__package__}.acme_client"))
+        module = await run_blocking(lambda: importlib.import_module(f"{__package__}.acme_client"))
         client = module.AcmeClient(settings, key)
         try:
             yield client

@@ -27,7 +27,7 @@ from yarl import URL
 from swarm_agent.model.objects import Node
 from swarm_agent.model.report import host_use
 from swarm_agent.model.routing.routes import CHALLENGE_PATH, is_router
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import run_blocking
 
 from .zone_lookups import ZoneLookups
 
@@ -96,7 +96,7 @@ class NameCheck:
         return dict(zip(addresses, answers, strict=True))
 
     async def _addresses(self, name: str) -> list[str]:
-        return await asyncio.wrap_future(in_thread(lambda: self.resolve(name)))
+        return await run_blocking(lambda: self.resolve(name))
 
     async def _ask(
         self, session: aiohttp.ClientSession, name: str, thumbprint: str, is_routed: Callable[[str], bool], address: str

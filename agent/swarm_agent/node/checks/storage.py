@@ -15,7 +15,7 @@ from pathlib import Path
 
 from swarm_agent.model.host.checks import STORAGE
 from swarm_agent.model.objects import Fault
-from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.threads import run_blocking
 
 FILE = ".swarm-agent-check"
 BLOCK = bytes(4096)
@@ -78,4 +78,4 @@ def _is_sandboxed(folder: Path) -> bool:
 
 async def _in_own_thread(call: Callable[[], list[Fault]]) -> list[Fault]:
     """A stalled disk holds the thread. One of the shared pool would be missed, and would keep the agent from ending."""
-    return await asyncio.wrap_future(in_thread(call))
+    return await run_blocking(call)

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from swarm_agent.images.build_limit import BuildLimit, NoLimit, cgroup_parent
 from swarm_agent.model.base import Object
-from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.image import build_labels
 
 from .context import LocalContext
+from .images import upkeep_of
 from .message import Response, json_response
 
 
@@ -21,16 +21,10 @@ class LimitRequest(Object, frozen=True):
     memory: str = ""
 
 
-def _limit(context: LocalContext) -> BuildLimit:
-    if context.node.image_upkeep is None:
-        raise Unavailable(NO_SWARM)
-    return context.node.image_upkeep.build_limit
-
-
 async def apply(context: LocalContext) -> Response:
     """The answer has either the `CgroupParent` for the build, or the `Problem` that leaves it without a limit."""
     size = context.request.json(LimitRequest).memory
-    memory, limit = build_labels.memory_of(size) if size else None, _limit(context)
+    memory, limit = build_labels.memory_of(size) if size else None, upkeep_of(context).build_limit
     driver = (await context.get("/info")).get("CgroupDriver", "")
     try:
         await limit.apply(memory)
@@ -40,7 +34,7 @@ async def apply(context: LocalContext) -> Response:
 
 
 async def inspect(context: LocalContext) -> Response:
-    return json_response(_reading(_limit(context)))
+    return json_response(_reading(upkeep_of(context).build_limit))
 
 
 def _reading(limit: BuildLimit) -> dict[str, int]:

@@ -18,6 +18,7 @@ from swarm_agent.model.backup.backup_messages import Mirroring, Part
 from swarm_agent.model.backup.backups import JobAction
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.transfers import Source
+from swarm_client.rules.words import format_count
 
 from .errors import BackupError
 from .host_repositories import HostRepositories
@@ -200,4 +201,4 @@ class Mirror:
 
 
 def _counted(names: Collection[str]) -> str:
-    return "1 damaged file" if len(names) == 1 else f"{len(names)} damaged files"
+    return format_count(len(names), "damaged file")

@@ -6,11 +6,11 @@ The tables' layout: Documentation/networking/proc_net_tcp.rst of Linux.
 from __future__ import annotations
 
 import ipaddress
-import struct
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from swarm_agent.access.references import is_reserved
+from swarm_agent.system.listeners import parse_address
 from swarm_agent.worker import sockets
 
 TABLES = Path("/proc/self/net")
@@ -41,15 +41,8 @@ def _read(table: Path, wanted_state: str) -> Iterator[int]:
             _, local, _, state, _ = line.split(maxsplit=4)
             if state == wanted_state:
                 address, _, port = local.partition(":")
-                if not _is_loopback(address):
+                if not ipaddress.ip_address(parse_address(address) or "::").is_loopback:
                     yield int(port, 16)
-
-
-def _is_loopback(text: str) -> bool:
-    """The kernel prints each 4 bytes as a number in the host's byte order."""
-    words = (struct.pack("=I", int(text[start : start + 8], 16)) for start in range(0, len(text), 8))
-    address = ipaddress.ip_address(b"".join(words))
-    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
 def reported(now: Collection[str], before: Collection[str], of_tasks: Collection[str]) -> list[str]:

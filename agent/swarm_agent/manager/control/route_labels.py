@@ -12,6 +12,7 @@ from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.routing import http_labels
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.store.tables import T
 from swarm_agent.store.view import Reader
 
 from . import levels
@@ -22,10 +23,10 @@ def secret_text(secret: Secret) -> str:
     return base64.b64decode(secret.spec.data).decode(errors="replace")
 
 
-def named_secret(view: Reader, spec: ServiceSpec, name: str) -> Secret | None:
-    """The secret of the service's stack with this name, or else the secret with this full name."""
-    of_stack = view.by_name(Secret, f"{spec.labels[STACK]}_{name}") if STACK in spec.labels else None
-    return of_stack or view.by_name(Secret, name)
+def find_named(view: Reader, kind: type[T], spec: ServiceSpec, name: str) -> T | None:
+    """The secret or config of the service's stack with this name, or else the one with this full name."""
+    of_stack = view.by_name(kind, f"{spec.labels[STACK]}_{name}") if STACK in spec.labels else None
+    return of_stack or view.by_name(kind, name)
 
 
 def is_referenced(view: Reader, name: str) -> bool:

@@ -33,7 +33,7 @@ from swarm_agent.store.view import Reader
 
 from . import levels
 from .maintenance import list_reminders
-from .route_labels import changes, named_secret, refusing, secret_text
+from .route_labels import changes, find_named, refusing, secret_text
 from .site_certificates import check_certificate, settings_of
 from .site_pages import check_error_pages
 
@@ -75,7 +75,7 @@ def _has(wanted: Routing, host: str, path: str) -> bool:
 
 def users_of(view: Reader, spec: ServiceSpec, name: str) -> Pairs:
     """The users in the secret that a service names. Raises ValueError."""
-    if (secret := named_secret(view, spec, name)) is None:
+    if (secret := find_named(view, Secret, spec, name)) is None:
         raise ValueError(f"label {routes.BASIC_AUTH}: there is no secret {name}")
     try:
         return read_users(secret_text(secret))
@@ -285,7 +285,7 @@ def check_unused(view: Reader, secret: Secret) -> None:
     for service, wanted in routed(view):
         names_by_label = {routes.CERTIFICATE: wanted.secrets, routes.BASIC_AUTH: _users_secrets(wanted)}
         for label, names in names_by_label.items():
-            if any(named_secret(view, service.spec, name) == secret for name in names):
+            if any(find_named(view, Secret, service.spec, name) == secret for name in names):
                 users[service.spec.name] = label
     if users:
         raise InvalidArgument(

@@ -17,7 +17,7 @@ from swarm_agent.pki.sites import SiteCertificate, read_site
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .route_labels import changes, named_secret, refusing, secret_text
+from .route_labels import changes, find_named, refusing, secret_text
 
 
 def settings_of(view: Reader) -> tuple[RouterSettings, str]:
@@ -33,7 +33,7 @@ def own_certificate(view: Reader, spec: ServiceSpec, wanted: Routing) -> SiteCer
     """The certificate in the secrets that a service names. Raises ValueError."""
     secrets = []
     for name in wanted.secrets:
-        if (secret := named_secret(view, spec, name)) is None:
+        if (secret := find_named(view, Secret, spec, name)) is None:
             raise ValueError(f"there is no secret {name}")
         secrets.append(secret)
     text = "\n".join(map(secret_text, secrets))

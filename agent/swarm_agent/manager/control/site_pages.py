@@ -16,10 +16,7 @@ from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.store.view import Reader
 from swarm_client.rules.pages import decode_page
 
-
-def _find_config(view: Reader, spec: ServiceSpec, name: str) -> Config | None:
-    of_stack = view.by_name(Config, f"{spec.labels[STACK]}_{name}") if STACK in spec.labels else None
-    return of_stack or view.by_name(Config, name)
+from .route_labels import find_named
 
 
 def _list_names(spec: ServiceSpec) -> list[str]:
@@ -29,12 +26,12 @@ def _list_names(spec: ServiceSpec) -> list[str]:
 
 def list_page_configs(view: Reader, spec: ServiceSpec) -> list[Config]:
     """Return the configs that a service names as error pages."""
-    return [config for name in _list_names(spec) if (config := _find_config(view, spec, name))]
+    return [config for name in _list_names(spec) if (config := find_named(view, Config, spec, name))]
 
 
 def read_error_page(view: Reader, spec: ServiceSpec, name: str) -> tuple[str, str]:
     """Return the id and the text of the config that a label names. Raises ValueError."""
-    if (config := _find_config(view, spec, name)) is None:
+    if (config := find_named(view, Config, spec, name)) is None:
         raise ValueError(f"label {ERROR_PAGE}: there is no config {name}; declare the page's file under configs")
     if config.spec.templating is not None:
         raise ValueError(f"label {ERROR_PAGE}: config {config.spec.name} is a template, which routers cannot fill in")

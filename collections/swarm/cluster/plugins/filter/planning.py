@@ -8,13 +8,17 @@ from __future__ import annotations
 import time
 
 from ansible.errors import AnsibleFilterError
+from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.path_findings import path_findings
+from ansible_collections.swarm.cluster.plugins.module_utils.path_plan import admitted, path_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
     containers_notice,
     fleet_findings,
     public_notice,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import quorum_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import cluster
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import check_manager_count
 from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
@@ -132,7 +136,13 @@ class FilterModule:
             "membership_plan": membership_plan,
             "named_node": named_node,
             "namesake_warnings": cluster.namesake_warnings,
+            "netcheck_findings": netcheck.evaluate,
+            "netcheck_text": netcheck.report_text,
             "node_settings": node_settings,
+            "path_admitted": admitted,
+            "path_findings": path_findings,
+            "path_plan": path_plan,
             "public_text": public_text,
+            "quorum_plan": quorum_plan.make_plan,
             "variable_findings": variable_findings,
         }

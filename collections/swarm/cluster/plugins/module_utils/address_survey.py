@@ -14,19 +14,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import wire
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import source_for
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import datagram, parse
 
 _EVERY = 0.25  # seconds between two rounds of probes
-
-
-def source_for(destination: str) -> str:
-    """The address from which the kernel would send to the destination; "" without a route. Sends nothing."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
-        try:
-            asking.connect((destination, 9))
-        except OSError:
-            return ""
-        return str(asking.getsockname()[0])
 
 
 class Survey:

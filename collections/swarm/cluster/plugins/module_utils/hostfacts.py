@@ -92,14 +92,14 @@ def addresses():
     return found
 
 
-def default_route_address():
-    """The source address of packets that leave the host, "" without a default route. Sends nothing."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+def source_for(destination: str) -> str:
+    """The address from which the kernel would send to the destination; "" without a route. Sends nothing."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
         try:
-            probe.connect(("192.0.2.1", 9))
+            asking.connect((destination, 9))
         except OSError:
             return ""
-        return probe.getsockname()[0]
+        return str(asking.getsockname()[0])
 
 
 def trial(*command):
@@ -268,7 +268,7 @@ def gather(ports, controller_time, client_class):
         "time": told,
         "asked_at": controller_time,
         "addresses": addresses(),
-        "default_route_address": default_route_address(),
+        "default_route_address": source_for("192.0.2.1"),  # an address that only the default route leads to
         "listening": listening(ports),
         "engine_path": shutil.which("dockerd") or "",
         **engine_facts(client_class),

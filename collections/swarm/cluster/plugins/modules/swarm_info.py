@@ -164,25 +164,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import read_routers
 
-OUTSIDE = {
-    "local_state": "absent",
-    "clone": False,
-    "expired": False,
-    "error": "",
-    "control_available": False,
-    "node_id": "",
-    "node_addr": "",
-    "manager_addrs": [],
-    "cluster_id": "",
-    "node_ids": [],
-    "nodes": [],
-    "routers": [],
-}
 
-
-def gather(client, services):
-    """Read the node's state and, on a manager, the cluster's state."""
-    info = read_membership(client)
+def gather(client, info, services):
+    """Describe the node from its membership `info` and, on a manager, read the cluster's state."""
     manager = bool(info.get("ControlAvailable"))
     try:
         listed = client.get("/nodes") if manager else []
@@ -217,14 +201,14 @@ def main():
     )
     client = Client(module.params["socket"], module.params["timeout"])
     try:
-        result = gather(client, module.params["services"])
+        result = gather(client, read_membership(client), module.params["services"])
     except Unreachable as error:
         cause = agent_python.problem()
         if not module.check_mode:
             module.fail_json(msg=f"{error} {cause}".strip())
         if cause:
             module.warn(f"{socket.gethostname()}: {cause}")
-        result = dict(OUTSIDE, **({"services": []} if module.params["services"] else {}))
+        result = gather(client, {"LocalNodeState": "absent"}, module.params["services"])
     except ClientError as error:
         module.fail_json(msg=str(error))
     module.exit_json(changed=False, **result)

@@ -163,21 +163,12 @@ report:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import background, netprobe
 from ansible_collections.swarm.cluster.plugins.module_utils.address_survey import Survey
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
+from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path, contents
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 
 # Seconds for which probes in the background wait for the other hosts to start theirs.
 START_TIME = 120
 START_TIME_PER_HOST = 3
-
-
-def machine_id():
-    """Return the host's machine id, or "" if it has none."""
-    try:
-        with open("/etc/machine-id") as file:
-            return file.read().strip()
-    except OSError:
-        return ""
 
 
 def probes(asked):
@@ -244,7 +235,7 @@ def main():
         module.fail_json(msg=f"cannot send or receive probes at {address} on {asked['name']}: {error}")
     if report is None:
         module.exit_json(changed=False)
-    module.exit_json(changed=False, report={**report, "machine_id": machine_id()})
+    module.exit_json(changed=False, report={**report, "machine_id": contents("/etc/machine-id")})
 
 
 if __name__ == "__main__":

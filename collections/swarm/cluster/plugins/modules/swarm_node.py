@@ -200,6 +200,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     find_node,
     node_summary,
     node_to_remove,
+    set_labels,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
@@ -268,13 +269,14 @@ class NodeState(LocalNode):
         self.note(f"removed {self.name}", {"node": node_summary(node)}, {"node": None})
         if self.check:
             return
+        path = f"/nodes/{node['ID']}"
         if owned:
-            self.retry(lambda: self._set_consent(True))
+            set_labels(self.client, {volumes.LABEL: volumes.ABANDON}, path)
         try:
-            self.client.delete(f"/nodes/{node['ID']}", force=1 if self.params["force"] else None)
+            self.client.delete(path, force=1 if self.params["force"] else None)
         except ApiError:
             if owned:  # the consent was for this removal only
-                self.retry(lambda: self._set_consent(False))
+                set_labels(self.client, {volumes.LABEL: ""}, path)
             raise
 
     def joined(self):
@@ -329,12 +331,6 @@ class NodeState(LocalNode):
         if names:
             self.warnings.append(f"the volumes {names} stay on {host}; their tasks wait until you recover them")
         return names
-
-    def _set_consent(self, given):
-        node = self.find()
-        labels = {key: value for key, value in (node["Spec"].get("Labels") or {}).items() if key != volumes.LABEL}
-        spec = dict(node["Spec"], Labels={**labels, **({volumes.LABEL: volumes.ABANDON} if given else {})})
-        self.client.post(f"/nodes/{node['ID']}/update", spec, version=node["Version"]["Index"])
 
     def _declare(self):
         node = self.find()

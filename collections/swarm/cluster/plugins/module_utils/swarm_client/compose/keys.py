@@ -46,8 +46,8 @@ def _mark_compose_only(shape: Shape, text: str = "") -> Key:
     return Key(shape, text, in_stacks=False)
 
 
-def _mark_needless(shape: Shape, text: str, in_stacks: bool = True) -> Key:
-    return Key(shape, text, KeySupport.NEEDLESS, in_stacks)
+def _mark_needless(shape: Shape, text: str) -> Key:
+    return Key(shape, text, KeySupport.NEEDLESS, in_stacks=True)
 
 
 def _mark_ignored(shape: Shape, text: str, in_stacks: bool = False) -> Key:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from ..api.answers import Json
 from ..rules.address_choice import is_address
 from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
+from ..rules.words import join_names, parse_stamp
 from . import encryption
 from .recovery_plan import describe_backup, describe_lost_images
 from .volume_recovery import advise_mix, advise_skipped
@@ -132,7 +133,7 @@ def make_plan(
 def _summarize_backup(snapshot: Json | None, now: float) -> Json:
     if not snapshot:
         return {"backup": "", "time": "", "order": [], "age": 0}
-    taken = datetime.datetime.fromisoformat(f"{snapshot['Time'][:19]}+00:00").timestamp()
+    taken = parse_stamp(snapshot["Time"])
     order = [snapshot.get("Generation", 0), snapshot.get("Number", 0), snapshot["Time"]]
     return {"backup": snapshot["ID"], "time": snapshot["Time"], "order": order, "age": max(int(now - taken), 0)}
 
@@ -164,7 +165,7 @@ def _derive_variables(contents: Json) -> Json:
 def _describe_hosts(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
     for host in hosts:
         names = [node["Hostname"] for node in old if heirs[node["ID"]] is host]
-        former = " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+        former = join_names(names, len(names))
         role = "manager" if host["manager"] else "worker"
         yield f"{host['hostname']} ({host['address']}) becomes a {role}{former and f' in the place of {former}'}."
 

@@ -204,11 +204,11 @@ def read_labels(client: Client) -> dict[str, str]:
     return labels_of(client.get("/swarm"))
 
 
-def set_labels(client: Client, values: Mapping[str, str]) -> None:
-    """Set labels of the cluster, and remove those whose value is empty. Other labels stay."""
+def set_labels(client: Client, values: Mapping[str, str], path: str = "/swarm") -> None:
+    """Set labels of the cluster or a node, and remove those whose value is empty. Other labels stay."""
 
     def change(spec: dict[str, Any]) -> dict[str, Any]:
         others = {name: text for name, text in (spec.get("Labels") or {}).items() if name not in values}
         return {**spec, "Labels": others | {name: text for name, text in values.items() if text}}
 
-    update_spec(client, "/swarm", change)
+    update_spec(client, path, change)

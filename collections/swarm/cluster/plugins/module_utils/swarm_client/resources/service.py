@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 
-from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Unreachable
 from ..api.polling import poll
+from ..api.reading import Access
 from ..rules.values import SECOND
 from . import rollout, volumes
 from .patch import Option, plan, read, write
@@ -105,6 +105,7 @@ class Services:
     def __init__(self, client, check=False, logins=None, warnings=None):
         self.client = client
         self.check = check
+        self._access = Access(client, check, wait_timeout=0)
         self.warnings = [] if warnings is None else warnings
         self.logins = Logins(logins or LoginOptions(), self.warnings)
         self.unresolved = {}  # by image: the warning about its failed lookup, and what a refusal leaves of it
@@ -113,13 +114,7 @@ class Services:
 
     def find(self, name):
         """Return the service with exactly this name, or None."""
-        try:
-            found = self.client.get("/services", filters=by_name(name))
-        except (Unreachable, ApiError) as error:
-            if self.check and error.no_cluster:
-                return None
-            raise
-        return next((service for service in found if service["Spec"]["Name"] == name), None)
+        return self._access.named("/services", name)
 
     def with_default_label(self, params, current):
         """Add the label for managed volumes if the cluster's default would keep it, so that it is no difference."""
@@ -271,16 +266,10 @@ class Services:
             raise
 
     def _reference(self, service, entry, kind, path, prefix):
-        try:
-            listed = self.client.get(path, filters=by_name(entry["name"]))
-        except (ApiError, Unreachable) as error:
-            if not self.check or not error.no_cluster:
-                raise
-            listed = []
-        found = [item for item in listed if item["Spec"]["Name"] == entry["name"]]
+        found = self._access.named(path, entry["name"])
         if not found and not self.check:
             raise ClientError(f"service {service}: there is no {kind.lower()} {entry['name']}; create it first")
-        return reference_to(entry, kind, found[0]["ID"] if found else "", prefix)
+        return reference_to(entry, kind, found["ID"] if found else "", prefix)
 
     def remove(self, service, wait, timeout, skip_lost=False):
         """Remove the service. With `wait`, wait until its tasks are gone. `skip_lost` only warns of those on hosts that

@@ -163,8 +163,7 @@ def octal(text):
 def deep_canonical(value):
     """Recursively drop empty values from dicts."""
     if isinstance(value, dict):
-        parts = {key: deep_canonical(part) for key, part in value.items()}
-        return {key: part for key, part in parts.items() if part not in (None, "", [], {}, 0, False)}
+        return without_empty({key: deep_canonical(part) for key, part in value.items()})
     if isinstance(value, list):
         return [deep_canonical(part) for part in value]
     return value

@@ -19,14 +19,14 @@ def check_new_volumes(state: State, plan: Plan, at: Locate, is_stack_file: bool 
     """Yield the services whose new tasks would wait for a volume until a user acts, each with the reason."""
     owned = {volume["Name"]: volume for volume in state.volumes if volume["Hostname"] and volume["State"] != "moving"}
     for change in plan.services.values():
-        stops_a_task = _stops_a_task(change, state, plan)
-        if is_stack_file and not stops_a_task:  # Docker accepts a service whose tasks cannot start
+        is_stopping = stops_a_task(change, state, plan)
+        if is_stack_file and not is_stopping:  # Docker accepts a service whose tasks cannot start
             continue
         for slot in range(1, (read(change.spec, "Mode.Replicated.Replicas") or 1) + 1):
             before = _list_volume_names(read(change.current, "Spec"), slot)
             volumes = [owned[name] for name in _list_volume_names(change.spec, slot) if name in owned]
             new = [volume for volume in volumes if volume["Name"] not in before]
-            lost = [volume["Problem"] for volume in new if stops_a_task and volume["State"] in _LOST]
+            lost = [volume["Problem"] for volume in new if is_stopping and volume["State"] in _LOST]
             if problem := next(iter(lost), "") or (new and _advise_moves(volumes, new)):
                 yield Finding(NO_DATA, change.short, at(change.short, "Mounts", f"{problem}. No service was changed."))
 
@@ -35,7 +35,8 @@ def _list_volume_names(spec: Json | None, slot: int) -> list[str]:
     return [SLOT.sub(str(slot), it.get("Source", "")) for it in list_mounts(spec) if it.get("Type") == "volume"]
 
 
-def _stops_a_task(change: DeclareService, state: State, plan: Plan) -> bool:
+def stops_a_task(change: DeclareService, state: State, plan: Plan) -> bool:
+    """Return whether the service, or one whose place it takes, has a running task."""
     renamed = [it.found for it in plan.changes if isinstance(it, Remove) and change.short in it.successors]
     ending = {service["ID"] for service in (change.current, *renamed) if service}
     return any(task["ServiceID"] in ending for task in list_running_tasks(state))

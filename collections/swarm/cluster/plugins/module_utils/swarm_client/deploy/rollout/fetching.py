@@ -16,7 +16,7 @@ from ...resources.service_values import image_name
 from ...rules.findings import Finding
 from ...rules.grants import ACCESS
 from ..changes import NO_IMAGE, BackUp, DeclareService, Plan, Remove
-from ..data.writes import list_running_tasks
+from ..data.new_volumes import stops_a_task
 from ..desired import Desired, Options
 from ..image.images import collect_images, is_on_a_host, pull_image
 from ..image.platforms import describe_mismatch, select_suited_nodes
@@ -36,22 +36,20 @@ class NewImages:
 
     def __init__(self, services: Services, desired: Desired, state: State, plan: Plan) -> None:
         self._services, self._desired, self._state = services, desired, state
-        self._removals = [it for it in plan.changes if isinstance(it, Remove)]
-        self._successors = {short for it in self._removals for short in it.successors}
+        self._plan = plan
+        self._successors = {short for it in plan.changes if isinstance(it, Remove) for short in it.successors}
         self._changes = [
             it for it in plan.services.values() if self._replaces_image(it) and state.images[it.short].reference
         ]
 
     def _replaces_image(self, change: DeclareService) -> bool:
-        if self._desired.stack_file and not self._stops_a_task(change):  # Docker accepts an image that comes later
+        if self._desired.stack_file and not stops_a_task(
+            change, self._state, self._plan
+        ):  # Docker accepts an image that comes later
             return False
         if change.current is None:
             return change.short in self._successors
         return any(read(change.spec, path) != read(change.current["Spec"], path) for path in (IMAGE, PLATFORMS))
-
-    def _stops_a_task(self, change: DeclareService) -> bool:
-        ending = [change.current, *(it.found for it in self._removals if change.short in it.successors)]
-        return any(task["ServiceID"] == it["ID"] for task in list_running_tasks(self._state) for it in ending if it)
 
     def check(self) -> Iterator[Finding]:
         """Yield a refusal for each image that is unavailable or does not suit the hosts. It pulls nothing."""

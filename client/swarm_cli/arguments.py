@@ -150,14 +150,19 @@ def add_drop_writes(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def add_timeout(parser: argparse.ArgumentParser) -> None:
-    """For a verb that waits for services."""
+def add_needless(parser: argparse.ArgumentParser, *flags: str) -> None:
+    """Accept flags of Compose that ask for what the verb does anyway."""
+    parser.add_argument(*flags, action="store_true", help="already the default; accepted for compatibility")
+
+
+def add_timeout(parser: argparse.ArgumentParser, awaited: str = "the services", seconds: int = 300) -> None:
+    """For a verb that waits."""
     parser.add_argument(
         "--timeout",
         type=positive,
-        default=300,
+        default=seconds,
         metavar="SECONDS",
-        help="maximum time to wait for the services (default: 300)",
+        help=f"maximum time to wait for {awaited} (default: {seconds})",
     )
 
 

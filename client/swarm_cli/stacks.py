@@ -9,13 +9,13 @@ from swarm_client.resources.cluster import count_running_tasks
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.stack import NAMESPACE
 
-from .arguments import Commands, add_format, add_verb
+from .arguments import Commands, add_format, add_needless, add_verb
 from .output import Output
 
 
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "ls", ls, "list the cluster's stacks")
-    parser.add_argument("-a", "--all", action="store_true", help="already the default; accepted for compatibility")
+    add_needless(parser, "-a", "--all")
     parser.add_argument("-q", "--quiet", action="store_true", help="print only the names")
     add_format(parser)
 

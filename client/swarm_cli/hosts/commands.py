@@ -31,12 +31,7 @@ def add_commands(commands: Commands) -> None:
     upgrade = _with_playbook(add_verb(commands, "upgrade", maintenance.upgrade, "install this version on all hosts"))
     upgrade.add_argument("--drain", action="store_true", help="move each host's tasks away first")
     upgrade.add_argument("--engine", metavar="VERSION", help="also upgrade Docker Engine, such as 28 or 28.5")
-    upgrade.add_argument(
-        "--ignore-service",
-        action="append",
-        metavar="NAME",
-        help="continue even if this service has too few running tasks",
-    )
+    _add_ignore_service(upgrade)
     add_drop_writes(upgrade)
     _add_timeout(upgrade)
 
@@ -117,12 +112,7 @@ def _add_reboot(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--if-needed", action="store_true", help="skip the hosts whose updates need no reboot")
     accept = f"accept these effects of a host's downtime (comma-separated): {', '.join(COSTS)}"
     parser.add_argument("--accept", action="extend", type=_costs, metavar="COST", help=accept)
-    parser.add_argument(
-        "--ignore-service",
-        action="append",
-        metavar="NAME",
-        help="continue even if this service has too few running tasks",
-    )
+    _add_ignore_service(parser)
     parser.add_argument("--dry-run", action="store_true", help="show the effects of each reboot, and change nothing")
     add_drop_writes(parser)
     parser.add_argument(
@@ -168,6 +158,11 @@ def _with_playbook(parser: argparse.ArgumentParser) -> argparse.ArgumentParser:
         interrupted="A step that has started on a host continues there. Run the same command again to finish."
     )
     return parser
+
+
+def _add_ignore_service(parser: argparse.ArgumentParser) -> None:
+    summary = "continue even if this service has too few running tasks"
+    parser.add_argument("--ignore-service", action="append", metavar="NAME", help=summary)
 
 
 def _add_timeout(parser: argparse.ArgumentParser) -> None:

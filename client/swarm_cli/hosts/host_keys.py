@@ -68,8 +68,7 @@ def trust(server: Server, key: NewKey) -> None:
 
 def _ssh(server: Server, *options: str) -> subprocess.CompletedProcess[str]:
     """ssh takes the first value of each option, so these come before those of the inventory."""
-    login = [*(["-l", server.user] if server.user else []), *(["-p", server.port] if server.port else [])]
-    return _run("ssh", *options, *login, *server.ssh_options, "--", server.address, "true")
+    return _run("ssh", *options, *server.ssh_arguments, "true")
 
 
 def _run(*words: str) -> subprocess.CompletedProcess[str]:

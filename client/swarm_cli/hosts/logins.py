@@ -108,8 +108,7 @@ class Logins:
         return (done.stdout.strip().rpartition("\n")[2] or "sudo failed") if done.returncode else ""
 
     def _ssh(self, server: Server, command: str, stdin: str) -> subprocess.CompletedProcess[str]:
-        login = [*(["-l", server.user] if server.user else []), *(["-p", server.port] if server.port else [])]
-        words = ["ssh", *self.options, *login, *server.ssh_options, "--", server.address, command]
+        words = ["ssh", *self.options, *server.ssh_arguments, command]
         try:
             return subprocess.run(words, input=stdin, stdout=subprocess.PIPE, encoding="utf-8", errors="replace")
         except FileNotFoundError:

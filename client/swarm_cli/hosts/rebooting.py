@@ -79,9 +79,8 @@ def _find(servers: list[Server], name: str) -> Server:
 
 def _check_silent_login(server: Server) -> None:
     """The reboot ends the open connection, and Ansible cannot ask for a password or a passphrase."""
-    login = [*(["-l", server.user] if server.user else []), *(["-p", server.port] if server.port else [])]
     fresh = ("-oControlPath=none", "-oBatchMode=yes", "-oConnectTimeout=30", "-oRemoteCommand=none", "-oRequestTTY=no")
-    words = ["ssh", *fresh, "-oClearAllForwardings=yes", *login, *server.ssh_options, "--", server.address, "true"]
+    words = ["ssh", *fresh, "-oClearAllForwardings=yes", *server.ssh_arguments, "true"]
     done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace")
     if done.returncode:
         raise ClientError(

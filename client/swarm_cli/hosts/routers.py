@@ -31,8 +31,7 @@ class Answers(NamedTuple):
 
 def direct_address(server: Server) -> str:
     """The name or address to which ssh connects; "" if it goes through a bastion or a tunnel."""
-    login = [*(["-l", server.user] if server.user else []), *(["-p", server.port] if server.port else [])]
-    words = ["ssh", "-G", *login, *server.ssh_options, "--", server.address]
+    words = ["ssh", "-G", *server.ssh_arguments]
     listed = subprocess.run(words, capture_output=True, encoding="utf-8", errors="replace", stdin=subprocess.DEVNULL)
     settings = {key: value for key, _, value in (line.partition(" ") for line in listed.stdout.splitlines())}
     address = settings.get("hostname", server.address)

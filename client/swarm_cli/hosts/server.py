@@ -38,6 +38,12 @@ class Server:
         """Its group in the inventory."""
         return "managers" if self.is_manager else "workers"
 
+    @property
+    def ssh_arguments(self) -> list[str]:
+        """What follows the caller's own options on ssh's command line, up to the remote command."""
+        login = [*(["-l", self.user] if self.user else []), *(["-p", self.port] if self.port else [])]
+        return [*login, *self.ssh_options, "--", self.address]
+
     def variables(self) -> dict[str, str | int]:
         """Its entry in the inventory."""
         port: str | int = self.port and int(self.port)

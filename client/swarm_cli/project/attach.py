@@ -22,7 +22,7 @@ import tty
 from collections.abc import Callable, Iterator
 from itertools import islice
 
-from swarm_cli.arguments import positive
+from swarm_cli.arguments import add_needless, positive
 from swarm_client.api.errors import ClientError
 from swarm_client.transport.streams import PIECE, STDERR, STDOUT, Stream, open_stream
 
@@ -52,14 +52,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="do not allocate a terminal (TTY); automatic if input or output is redirected",
     )
-    add(
-        "-i",
-        "-t",
-        "--interactive",
-        "--tty",
-        action="store_true",
-        help="already the default; accepted for compatibility",
-    )
+    add_needless(parser, "-i", "-t", "--interactive", "--tty")
     add("--index", type=positive, help="the number of the replica (default: the first)")
     add("service", metavar="SERVICE", help="the service's name in the compose file")
     add("command", metavar="COMMAND", nargs=argparse.REMAINDER, help="the command to run, with its arguments")

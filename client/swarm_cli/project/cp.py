@@ -61,7 +61,7 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
     [service] = stack.services([remote["service"]], runs=True)
     tasks = [stack.running_task(service, options.index)]
     if target and not options.index:
-        tasks = _running(stack, service) or tasks
+        tasks = stack.list_running_tasks(service) or tasks
     if options.source == "-" and len(tasks) > 1:
         raise ClientError("standard input can go to only one replica", remedy="choose it with --index")
     for task in tasks:
@@ -105,8 +105,3 @@ def _exists_in_tasks(stack: Stack, tasks: list[Json], path: str) -> bool:
             continue
         return True
     return False
-
-
-def _running(stack: Stack, service: Json) -> list[Json]:
-    alive = [task for task in stack.tasks([service]) if task["Status"]["State"] in ("running", "starting")]
-    return [task for task in alive if task["DesiredState"] in ("running", "complete")]

@@ -6,7 +6,7 @@ import argparse
 import contextlib
 from functools import partial
 
-from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_needless, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.questions import ask_on_terminal
 from swarm_cli.session import Session
@@ -35,7 +35,7 @@ def add_commands(commands: Commands) -> None:
     add = partial(parser.add_argument, action="store_true")
     add("--dry-run", help="print the plan and change nothing")
     add("--forget", help="also delete the logs, and the history with the old secrets in it")
-    add("--remove-orphans", help="already the default; accepted for compatibility")
+    add_needless(parser, "--remove-orphans")
     add("-y", "--yes", help="do not ask for confirmation, even if data outside of named volumes will be lost")
     add("-v", "--volumes", help=argparse.SUPPRESS)
     add_timeout(parser)

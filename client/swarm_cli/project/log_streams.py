@@ -6,14 +6,13 @@ import contextlib
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from datetime import datetime
 
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.patch import read
 from swarm_client.rules.values import SECOND
 from swarm_client.transport.streams import SYSTEM, open_stream
-
-from .stack import moment
 
 LONGEST_LINE = 4 << 20
 _INCOMPLETE = b"Error grabbing logs: "
@@ -37,7 +36,7 @@ class EngineLog:
 
     def resume_after(self, stamp: str) -> None:
         seconds, rest = divmod(int(stamp[20:29]) + 1, SECOND)
-        self.query |= {"tail": "all", "since": f"{int(moment(stamp).timestamp()) + seconds}.{rest:09}"}
+        self.query |= {"tail": "all", "since": f"{int(datetime.fromisoformat(stamp).timestamp()) + seconds}.{rest:09}"}
 
     def lines(self, follow: bool) -> Iterator[Line]:
         was_over = self.task["Status"]["State"] not in ("starting", "running")

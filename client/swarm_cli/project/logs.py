@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 from swarm_cli.arguments import Commands, add_services, add_verb, positive
 from swarm_cli.output import Output
@@ -31,7 +32,7 @@ from swarm_client.rules.values import SECOND, duration
 
 from .log_purge import purge_stack
 from .log_streams import EngineLog, Line
-from .stack import Stack, moment
+from .stack import Stack
 
 POLL = 1.0  # seconds between looks for new tasks
 _COLOURS = ("36", "33", "32", "35", "34")
@@ -83,7 +84,7 @@ def _parse_pattern(text: str) -> re.Pattern[str]:
 
 def _time(text: str) -> float:
     with contextlib.suppress(ValueError):
-        return float(text) if re.fullmatch(r"[0-9.]+", text) else moment(text).timestamp()
+        return float(text) if re.fullmatch(r"[0-9.]+", text) else datetime.fromisoformat(text).timestamp()
     try:
         return max(float(time.time() - duration(text) / SECOND), 1.0)
     except ValueError:

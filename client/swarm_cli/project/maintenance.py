@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from swarm_cli.arguments import Commands, add_format, add_group, add_verb, positive
+from swarm_cli.arguments import Commands, add_format, add_group, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
@@ -36,8 +36,7 @@ def add_commands(commands: Commands) -> None:
     )
     ending = add_verb(verbs, "off", turn_off, "stop showing the maintenance page")
     for parser in (starting, ending):
-        summary = "maximum time to wait for the routers (default: 60)"
-        parser.add_argument("--timeout", type=positive, default=60, metavar="SECONDS", help=summary)
+        add_timeout(parser, "the routers", 60)
         parser.set_defaults(interrupted="`swarm maintenance status` shows whether the change is stored.")
     add_format(add_verb(verbs, "status", show_status, "show whether maintenance is on"), "text")
 

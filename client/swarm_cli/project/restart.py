@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_cli.arguments import Commands, add_allow, add_services, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow, add_needless, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
@@ -17,7 +17,7 @@ def add_commands(commands: Commands) -> None:
     add_services(parser)
     add_timeout(parser)
     add_allow(parser, drop_writes="writes")
-    parser.add_argument("--no-deps", action="store_true", help="already the default; accepted for compatibility")
+    add_needless(parser, "--no-deps")
     parser.set_defaults(interrupted="Restarts that have started continue in the cluster.")
 
 

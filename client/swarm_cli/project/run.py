@@ -9,7 +9,7 @@ import threading
 from dataclasses import dataclass
 from functools import partial
 
-from swarm_cli.arguments import Commands, add_verb, positive
+from swarm_cli.arguments import Commands, add_needless, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
@@ -36,15 +36,9 @@ def add_commands(commands: Commands) -> None:
         action="store_true",
         help="allow writes to managed volumes while the service's own task uses them",
     )
-    add("--rm", "--no-deps", action="store_true", help="already the default; accepted for compatibility")
+    add_needless(parser, "--rm", "--no-deps")
     add("-p", "--publish", type=_no_ports, help=argparse.SUPPRESS)
-    add(
-        "--timeout",
-        type=positive,
-        default=300,
-        metavar="SECONDS",
-        help="maximum time to wait for the task to start (default: 300)",
-    )
+    add_timeout(parser, "the task to start")
     attach.add_arguments(parser)
 
 

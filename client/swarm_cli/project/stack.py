@@ -77,18 +77,20 @@ class Stack:
         """Their tasks, with the ended ones, oldest first."""
         ids = {it["ID"]: True for it in services}
         return sorted(
-            self.client.get("/tasks", filters={"service": ids}) if ids else [], key=lambda it: moment(it["CreatedAt"])
+            self.client.get("/tasks", filters={"service": ids}) if ids else [],
+            key=lambda it: datetime.fromisoformat(it["CreatedAt"]),
         )
+
+    def list_running_tasks(self, service: Json) -> list[Json]:
+        """The tasks that have a container and are meant to keep it."""
+        alive = [task for task in self.tasks([service]) if task["Status"]["State"] in ("running", "starting")]
+        return [task for task in alive if task["DesiredState"] in ("running", "complete")]
 
     def running_task(self, service: Json, slot: int | None = None, node_id: str | None = None) -> Json:
         """The newest task of the first fitting slot. One that is not healthy yet counts, because that is when people
         look inside."""
-        tasks = [
-            it
-            for it in self.tasks([service])
-            if it["Status"]["State"] in ("running", "starting") and it["DesiredState"] in ("running", "complete")
-            if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))
-        ]
+        alive = self.list_running_tasks(service)
+        tasks = [it for it in alive if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))]
         replicas = read(service, "Spec.Mode.Replicated.Replicas")
         if not tasks and (stopped := self.stopped([service])):
             raise ClientError(stopped[0])
@@ -137,17 +139,12 @@ class Stack:
             raise ClientError(f"`swarm {verb}` needs release 0.6 on all hosts of {self.manager}; run `swarm upgrade`")
 
 
-def moment(text: str) -> datetime:
-    """A time of the API."""
-    return datetime.fromisoformat(text)
-
-
 def format_local_time(text: str) -> str:
-    return f"{moment(text).astimezone():%Y-%m-%d %H:%M %Z}"
+    return f"{datetime.fromisoformat(text).astimezone():%Y-%m-%d %H:%M %Z}"
 
 
 def age(text: str) -> str:
     """How long ago that was."""
-    seconds = max(0, int(time.time() - moment(text).timestamp()))
+    seconds = max(0, int(time.time() - datetime.fromisoformat(text).timestamp()))
     unit, length = next((it for it in (("d", 86400), ("h", 3600), ("min", 60)) if seconds >= 2 * it[1]), ("s", 1))
     return f"{seconds // length} {unit}"

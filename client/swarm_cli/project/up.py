@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from swarm_cli.arguments import Commands, add_verb, positive
+from swarm_cli.arguments import Commands, add_needless, add_verb, positive
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 
@@ -26,13 +26,7 @@ _ADVICE = {
 def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "up", up, "the same as deploy")
     deploy.add_arguments(parser)
-    parser.add_argument(
-        "-d",
-        "--detach",
-        "--wait",
-        action="store_true",
-        help="already the default; accepted for compatibility",
-    )
+    add_needless(parser, "-d", "--detach", "--wait")
     parser.add_argument("--wait-timeout", dest="timeout", type=positive, help=argparse.SUPPRESS)
     for flag in _ADVICE:
         parser.add_argument(flag, dest=flag, nargs="?", const=True, help=argparse.SUPPRESS)

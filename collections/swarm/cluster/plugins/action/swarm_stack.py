@@ -154,19 +154,17 @@ class ActionModule(Declaring):
             found["controller_platform"] = LocalEngine().read_platform()
         return {**options, **found}
 
-    def _recalled(self, options, read_only, task_vars):
-        """Ask the cluster which kinds the stack's folders have."""
-        answer = super().execute({**options, "recall": True, "desired": {"read_only": read_only}}, task_vars)
-        if "deployed_folders" not in answer:
-            raise AnsibleActionFail(f"stack {options.get('name')}: {answer.get('msg')}")
-        return answer["deployed_folders"]
+    def _recall(self, key, question, options, task_vars):
+        """Ask the module what the cluster knows of the stack, and return this key of its answer. Raises ClientError."""
+        answer = super().execute({**options, "recall": True, "desired": question}, task_vars)
+        if key not in answer:
+            raise ClientError(answer.get("msg"))
+        return answer[key]
 
     def _stored(self, options, task_vars):
         """Ask the cluster for the stack's variables."""
-        answer = super().execute({**options, "recall": True, "desired": {"variables": True}}, task_vars)
-        if "stored_variables" not in answer:
-            raise ClientError(answer.get("msg"))
-        return {name: Stored(*parts) for name, parts in decode_option(answer["stored_variables"]).items()}
+        encoded = self._recall("stored_variables", {"variables": True}, options, task_vars)
+        return {name: Stored(*parts) for name, parts in decode_option(encoded).items()}
 
     def images(self, options):
         """Return the images of the stack's services."""
@@ -182,7 +180,7 @@ class ActionModule(Declaring):
         contexts, is_whole = {}, False
 
         def present(layers):
-            return 0 if is_whole else self._present(layers, options, task_vars)
+            return 0 if is_whole else self._recall("layers_present", {"layers": layers}, options, task_vars)
 
         try:
             while missing := result.get("missing_contexts"):  # another deployment may remove images between two calls
@@ -204,22 +202,12 @@ class ActionModule(Declaring):
         finally:
             self._remove_tmp_path(folder)
 
-    def _present(self, layers, options, task_vars):
-        """Ask the cluster how many of an image's layers it has."""
-        answer = super().execute({**options, "recall": True, "desired": {"layers": layers}}, task_vars)
-        if "layers_present" not in answer:
-            raise ClientError(answer.get("msg"))
-        return answer["layers_present"]
-
     def _find_folder_base(self, digest, options, task_vars):
         """Ask the cluster for the image that a large folder's changes can be added to."""
         path = options["desired"]["builds"][digest]["folder"]
         if not path or options.get("builder") not in (None, LOCAL) or not self._builds[digest].context.is_large:
             return {}
-        answer = super().execute({**options, "recall": True, "desired": {"folder": path}}, task_vars)
-        if "folder_base" not in answer:
-            raise ClientError(answer.get("msg"))
-        return answer["folder_base"]
+        return self._recall("folder_base", {"folder": path}, options, task_vars)
 
     def _sent_image(self, packing, digest, folder):
         """Build an image on the controller, and copy its upload to the host. Returns its path there."""
@@ -254,7 +242,10 @@ class ActionModule(Declaring):
             self._asks_for_variables = self._asks_for_variables or _may_use_stored(request, env_files)
             stored = self._stored(options, task_vars) if self._asks_for_variables else {}
             project = _loaded(request, env_files, findings, stored)
-            found = translate_project(project, lambda read_only: self._recalled(options, read_only, task_vars))
+            found = translate_project(
+                project,
+                lambda read_only: self._recall("deployed_folders", {"read_only": read_only}, options, task_vars),
+            )
             for build in found.builds.values():
                 if build.local and options.get("builder") != LOCAL:
                     raise build.local.make_error(

@@ -21,3 +21,11 @@ options:
     type: int
     default: 60
 """
+
+    CLUSTER_ID = r"""
+options:
+  cluster_id:
+    description:
+      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
+    type: str
+"""

@@ -51,3 +51,18 @@ options:
     elements: str
     version_added: 0.5.0
 """
+
+    RESOLVE_IMAGE = r"""
+options:
+  resolve_image:
+    description:
+      - When to resolve the image name to a digest. The service is pinned to that digest, so all hosts run the same
+        build. The digest comes from the registry, or from the cluster if only its hosts have the image.
+      - V(changed) resolves the name if the service is new or its image changes. V(always) also rolls out a new build
+        with the same name. With V(never), each host resolves the name itself.
+      - A digest given in the image is always kept, regardless of this option.
+    type: str
+    choices: [changed, always, never]
+    default: changed
+    version_added: 0.5.0
+"""

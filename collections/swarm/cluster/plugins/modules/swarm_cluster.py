@@ -23,6 +23,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.connection.cluster_id
 options:
   state:
     description:
@@ -78,10 +79,6 @@ options:
       - Manager addresses in the form V(HOST:PORT). They are tried in order. Required if O(state=joined).
     type: list
     elements: str
-  cluster_id:
-    description:
-      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
-    type: str
   force:
     description:
       - With O(state=left), leave even if the host is a manager. If the last manager leaves, the cluster is destroyed.

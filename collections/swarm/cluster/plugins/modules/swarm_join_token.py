@@ -19,6 +19,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.connection.cluster_id
 options:
   role:
     description:
@@ -29,10 +30,6 @@ options:
   revoke:
     description:
       - A leaked token. It is replaced if it is still valid. Otherwise nothing changes.
-    type: str
-  cluster_id:
-    description:
-      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
     type: str
 seealso:
   - module: swarm.cluster.swarm_join_token_info

@@ -21,6 +21,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.connection.cluster_id
 options:
   name:
     description:
@@ -92,10 +93,6 @@ options:
     description:
       - Address or interface for traffic between containers, if it differs from O(advertise_addr). Used if
         O(state=joined).
-    type: str
-  cluster_id:
-    description:
-      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
     type: str
   force:
     description:

@@ -25,6 +25,7 @@ extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
   - swarm.cluster.registry
+  - swarm.cluster.registry.resolve_image
 options:
   name:
     description:
@@ -182,17 +183,6 @@ options:
     elements: str
     default: []
     version_added: 0.7.0
-  resolve_image:
-    description:
-      - When to resolve the image name to a digest. The service is pinned to that digest, so all hosts run the same
-        build. The digest comes from the registry, or from the cluster if only its hosts have the image.
-      - V(changed) resolves the name if the service is new or its image changes. V(always) also rolls out a new build
-        with the same name. With V(never), each host resolves the name itself.
-      - A digest given in the image is always kept, regardless of this option.
-    type: str
-    choices: [changed, always, never]
-    default: changed
-    version_added: 0.5.0
   wait:
     description:
       - Whether to wait until all services converge and the tasks of removed services are gone.

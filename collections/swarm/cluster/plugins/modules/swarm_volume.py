@@ -20,6 +20,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.connection.cluster_id
 options:
   name:
     description:
@@ -96,10 +97,6 @@ options:
       - With O(state=copied), the volume whose backup is read. It stays as it is.
     type: str
     version_added: 0.8.0
-  cluster_id:
-    description:
-      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
-    type: str
   wait:
     description:
       - Whether to wait until the change is complete. After a move, an adoption or a recovery, that is when the

@@ -16,7 +16,7 @@ from swarm_agent.model.objects import VolumeClaim
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Mount
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volume.volume_messages import ForeignWriter
+from swarm_agent.model.volume.volume_messages import Disposal, Dispose, ForeignWriter
 from swarm_agent.volumes.foreign import watch
 from swarm_agent.volumes.foreign.containers import RESERVED_FOR
 from tests.support import programs
@@ -212,6 +212,15 @@ async def test_a_sidecar_and_a_repair_keep_working_and_only_a_lasting_writer_is_
     await server.docker("kill backup")
     await server.host.found(server.volume, lambda it: not it.writers)
     assert not await server.docker(f"ps -aq --filter=label={RESERVED_FOR}")
+
+
+async def test_a_writer_is_named_on_a_host_that_the_data_has_left(server, monkeypatch):
+    monkeypatch.setattr(watch, "LASTING", 1.0)
+    own = await server.host.create(server.volume)
+    server.host.order(dispose=[Dispose(name=own.name, id=own.id, generation=2, how=Disposal.RETIRE)])
+    await server.host.found(server.volume, lambda it: not it.exists)
+    assert await server.compose("up -d")
+    await server.host.found(server.volume, lambda it: it.writers)
 
 
 async def test_the_survey_knows_which_containers_the_engine_starts_at_boot(engine):

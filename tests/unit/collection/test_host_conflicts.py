@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+import subprocess
 from dataclasses import replace
 
 import msgspec
@@ -22,6 +23,9 @@ from swarm_client.resources.stack import NAMESPACE
 from swarm_client.resources.survey import Container, HostSurvey, Listener, Mount, Network, Port, survey_hosts
 from swarm_client.rules.findings import Finding
 from tests.unit.api.kit import NODE_ID
+from tests.unit.collection.test_deploy import command, project
+
+__all__ = ["command", "project"]
 
 HOST = HostSurvey("n1", "host1")
 NODE = {"ID": "n1", "Description": {"Hostname": "host1"}, "Spec": {}}
@@ -120,6 +124,28 @@ async def test_a_survey_takes_any_number_of_ports_and_slots(swarm):
     volumes, ports = [f"shop_data{it}" for it in range(5000)], [f"{it}/udp" for it in range(10_000, 40_000)]
     [host] = await asyncio.to_thread(survey_hosts, Client(swarm.path), "shop", volumes, ports, ["bridge", "host"])
     assert (host.error, [it.name for it in host.networks]) == ("", ["bridge", "host"])
+
+
+async def test_the_command_names_a_ports_program_and_takes_consent(swarm, project, command):
+    swarm.node.engines[NODE_ID] = swarm.path
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        number = server.getsockname()[1]
+        holder = await asyncio.to_thread(subprocess.Popen, ["cat"], stdin=subprocess.PIPE, pass_fds=[server.fileno()])
+    with holder:
+        (project / "compose.yaml").write_text(f"services: {{web: {{image: web:1, ports: ['{number}:80']}}}}")
+        code, output = await command("--dry-run")
+        assert code == 1 and f"cat (pid {holder.pid})" in output, output
+        assert (await command("--dry-run", f"--allow=port:{number}"))[0] == 0
+
+
+@pytest.mark.parametrize(("external", "advice"), [("false", "network rm proxy"), ("true", "attachable proxy-cluster")])
+async def test_the_command_refuses_the_name_of_a_bridge(swarm, project, command, external, advice):
+    swarm.node.engines[NODE_ID] = swarm.path
+    await swarm.call("POST", "/networks/create", {"Name": "proxy", "Driver": "bridge"})
+    networks = f"networks: {{default: {{name: proxy, external: {external}}}}}"
+    (project / "compose.yaml").write_text(f"services: {{web: {{image: web:1}}}}\n{networks}")
+    code, output = await command("--dry-run")
+    assert code == 1 and advice in output, output
 
 
 def test_a_listener_is_found_with_its_address_and_process():

@@ -27,9 +27,8 @@ def current(view: Reader, own: OwnFaults | None = None) -> Iterator[tuple[Node, 
     """The faults that no other problem explains. A lost host explains those of it and about it, and a failed engine or
     disk explains stalled tasks."""
     own = own or {}
-    for node in sorted(
-        (node for node in view.all(Node) if node.faults or node.id in own), key=lambda it: it.display_name
-    ):
+    faulty = [node for node in view.all(Node) if node.faults or node.id in own]
+    for node in sorted(faulty, key=lambda it: it.display_name):
         for fault in causes_of_silence(node) if node_is_lost(node) else (*node.faults, *own.get(node.id, ())):
             peer = view.get(Node, fault.peer)
             names_lost_host = bool(fault.peer) and node_is_lost(peer) and not (peer and shows_peer_runs(fault))

@@ -43,10 +43,8 @@ class NewImages:
         ]
 
     def _replaces_image(self, change: DeclareService) -> bool:
-        if self._desired.stack_file and not stops_a_task(
-            change, self._state, self._plan
-        ):  # Docker accepts an image that comes later
-            return False
+        if self._desired.stack_file and not stops_a_task(change, self._state, self._plan):
+            return False  # Docker accepts an image that comes later
         if change.current is None:
             return change.short in self._successors
         return any(read(change.spec, path) != read(change.current["Spec"], path) for path in (IMAGE, PLATFORMS))

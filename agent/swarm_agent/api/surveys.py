@@ -50,7 +50,9 @@ async def show_all_hosts(context: LocalContext) -> Response:
 
 async def show_this_host(context: LocalContext) -> Response:
     question, volumes = SurveyQuestion.parse(context.term, context.request.query), context.node.volumes
-    return json_response(await survey_host(context.engine, question, volumes.owned if volumes is not None else ()))
+    pending = volumes.list_reserved_names(question.stack) if volumes is not None else []
+    survey = await survey_host(context.engine, question, volumes.owned if volumes is not None else ())
+    return json_response(replace(survey, reserved=sorted({*survey.reserved, *pending})))
 
 
 async def ask_hosts(context: LocalContext, question: SurveyQuestion) -> list[HostSurvey]:

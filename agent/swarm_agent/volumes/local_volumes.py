@@ -115,6 +115,10 @@ class LocalVolumes:
         """The names of this host's managed volumes."""
         return _names(self._orders.own)
 
+    def list_reserved_names(self, stack: str) -> list[str]:
+        """Return the container names that are kept from a stack's Compose project, or are about to be."""
+        return [name for name, owner in self._foreign.reserving.items() if owner.partition("/")[0] == stack]
+
     def lock(self, name: str) -> asyncio.Lock:
         """Whoever holds it may rely on the volume's marker and data staying as they are."""
         return self._locks.setdefault(name, asyncio.Lock())

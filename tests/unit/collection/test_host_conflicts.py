@@ -105,7 +105,7 @@ def test_a_silent_host_matters_only_for_what_is_new():
 
 
 def test_a_key_learns_the_conflicts_and_nothing_else():
-    texts = dict.fromkeys(("id", "name", "project", "service", "working_dir", "image", "image_id"), "private")
+    texts = dict.fromkeys(("id", "name", "project", "service", "image"), "private")
     mounts = [agent.ForeignMount("volume", name, "/private", True) for name in ("data1", "private")]
     whole = agent.HostSurvey(
         "n1",

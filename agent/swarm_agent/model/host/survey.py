@@ -23,18 +23,15 @@ class ForeignMount(Object, frozen=True):
     source: str  # a volume's name, or a path of the host
     target: str = ""
     is_writable: bool = False
-    is_anonymous: bool = False
 
 
 class ForeignContainer(Object, frozen=True):
     id: str = ""
     name: str = ""
-    project: str = ""  # of Compose, like the next three
+    project: str = ""  # of Compose, like the next two
     service: str = ""
     is_one_off: bool = False
-    working_dir: str = ""
     image: str = ""
-    image_id: str = ""
     state: str = ""
     restart: str = ""
     has_run: bool = False

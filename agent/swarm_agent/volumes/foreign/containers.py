@@ -148,7 +148,7 @@ async def inspect_foreign(engine: EngineHttp, listed: HostContainer) -> ForeignC
         return None
     has_run = not found["State"]["StartedAt"].startswith("0001-")
     mounts = [
-        ForeignMount(it.type, it.name or it.source, it.destination, it.is_writable, bool(ANONYMOUS.fullmatch(it.name)))
+        ForeignMount(it.type, it.name or it.source, it.destination, it.is_writable)
         for it in listed.mounts or ()
         if it.type in ("volume", "bind")
     ]
@@ -158,9 +158,7 @@ async def inspect_foreign(engine: EngineHttp, listed: HostContainer) -> ForeignC
         project=listed.project,
         service=listed.compose_service,
         is_one_off=listed.is_one_off,
-        working_dir=listed.get_label(f"{PROJECT}.working_dir"),
         image=found["Config"]["Image"],
-        image_id=listed.image_id,
         state=found["State"]["Status"],
         restart=found["HostConfig"]["RestartPolicy"]["Name"] or "no",
         has_run=has_run,

@@ -49,6 +49,7 @@ class ForeignWatch:
 
     def __post_init__(self) -> None:
         self.writers: dict[str, list[ForeignWriter]] = {}  # by managed volume
+        self.reserving: Names = {}  # the names that it has decided to occupy, perhaps for a task that has just gone
         self._names: Names = {}  # they outlast the containers that they were learnt from
         self._task_ids: set[str] = set()  # at the last look
         self._first_seen: dict[str, float] = {}  # by the id of a writer
@@ -114,8 +115,9 @@ class ForeignWatch:
         tasks = [it for it in containers if it.task_id and it.written]
         self._names |= learn_replaced((it for it in tasks if it.task_id not in self._task_ids), containers)
         self._task_ids, owners = {it.task_id for it in tasks}, set(map(name_owner, tasks))
+        self.reserving = {name: owner for name, owner in self._names.items() if owner in owners}
         self._names |= learn_names(containers, await EngineVolumes(self.engine).all() if owners else ())
-        wanted = {name: owner for name, owner in self._names.items() if owner in owners}
+        wanted = self.reserving = {name: owner for name, owner in self._names.items() if owner in owners}
         if needless := [it for it in containers if it.reserved_for and it.name not in wanted]:
             await self.hold_idle()
             await release_names(self.engine, needless)

@@ -34,7 +34,6 @@ class Mount:
     source: str
     target: str = ""
     is_writable: bool = False
-    is_anonymous: bool = False
 
 
 @dataclass(frozen=True)
@@ -43,12 +42,10 @@ class Container:
 
     id: str = ""
     name: str = ""
-    project: str = ""  # of Compose, like the next three
+    project: str = ""  # of Compose, like the next two
     service: str = ""
     is_one_off: bool = False
-    working_dir: str = ""
     image: str = ""
-    image_id: str = ""
     state: str = ""
     restart: str = ""
     has_run: bool = False

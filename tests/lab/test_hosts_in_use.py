@@ -119,7 +119,7 @@ def test_compose_fails_after_a_move_by_hand_until_the_way_back(manager, tmp_path
     eventually(lambda: "shop-db-1 on host1" in shop.swarm("status"))
     assert "container shop-db-1 runs" in shop.swarm("start --timeout 15")
     shop.compose("down")
-    manager.docker("stack rm shop")
+    shop.swarm("down --yes")
     eventually(lambda: "shop" not in manager.engine("ps -a").out + manager.engine("network ls").out, 120)
     shop.compose("up -d")
     assert query("select count(*) from orders") == "3"

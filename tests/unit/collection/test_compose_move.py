@@ -99,7 +99,7 @@ def test_a_renamed_service_and_a_surplus_replica_leave_their_data(tmp_path):
     replicas = container(f"{ANONYMOUS}:/d", number=2), container(f"{SECOND}:/d", number=10)
     planned = Planned(tmp_path, {"volumes": ["/d"]}, *replicas, container("/opt/up:/u", "old"))
     assert planned.data.copies == {"s_app.1.d": ANONYMOUS}
-    assert planned.words == ["move-without:app:/d", "move-without:old:/u"]
+    assert planned.words == ["move-setting:old", "move-without:app:/d", "move-without:old:/u"]
 
 
 def test_the_containers_show_the_volumes_of_an_image_that_is_not_read(tmp_path):
@@ -112,6 +112,31 @@ def test_a_service_with_a_path_of_the_host_stays_on_the_host_of_compose(tmp_path
     assert read_fixed_host(Planned(tmp_path, app, old).plan.services["app"].spec) == "host2"
     app["deploy"] = {"placement": {"constraints": ["node.role==manager"]}}
     assert Planned(tmp_path, app, old).words == ["move-without:app:/d"]
+
+
+def test_a_writable_file_does_not_become_read_only_in_silence(tmp_path):
+    (tmp_path / "app.db").write_text("x")
+    old = replace(container("/opt/s/app.db:/app.db"), files={"/app.db": {"/app.db": b"x"}})
+    assert Planned(tmp_path, {"volumes": ["./app.db:/app.db"]}, old).words == ["move-without:app:/app.db"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "lost"),
+    [({}, []), ({"command": "serve"}, ["command"]), ({"ports": ["81:80"]}, ["81/tcp"]), ({"ports": []}, ["81/tcp"])],
+)
+def test_the_command_and_the_ports_are_compared(tmp_path, changes, lost):
+    old = container()
+    old.inspected["Config"]["Cmd"] = ["serve", "{{a b}}"]
+    old.inspected["HostConfig"]["PortBindings"] = {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "81"}]}
+    app = {"command": "serve '{{a b}}'", "ports": ["127.0.0.1:81:80"], **changes}
+    assert Planned(tmp_path, app, old).words == [f"move-setting:app.{it}" for it in lost]
+
+
+@pytest.mark.parametrize(("files", "lacking"), [(["new.yaml"], ["prod.yaml"]), (["new.yaml", "etc/prod.yaml"], [])])
+def test_an_override_file_of_the_server_is_missed(files, lacking):
+    old = container()
+    old.inspected["Config"]["Labels"][f"{PROJECT}.config_files"] = "/s/compose.yaml,/s/prod.yaml"
+    assert [it.subject for it in checks.compare_compose_files(project_of(old), files)] == lacking
 
 
 def test_each_differing_variable_is_named_without_its_values(tmp_path):

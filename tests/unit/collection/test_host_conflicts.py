@@ -153,3 +153,11 @@ def test_a_listener_is_found_with_its_address_and_process():
         number = server.getsockname()[1]
         found = find_listeners({f"{number}/tcp"})
     assert found[agent.BoundPort(number, "tcp", "127.0.0.1")].pid == os.getpid()
+
+
+@pytest.mark.parametrize(("service", "found"), [("db", ["consent writer:/srv/db"]), ("backup", [])])
+def test_the_same_service_of_a_project_with_another_name_is_a_writer_of_its_folder(service, found):
+    spec = make_spec() | {"TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "bind", "Source": "/srv/db"}]}}}
+    other = replace(WRITER, project="old", service=service, mounts=(Mount("bind", "/srv/db", is_writable=True),))
+    host = replace(HOST, containers=(other,))
+    assert check(host, spec) == found and check(host, spec, present=spec) == []

@@ -12,7 +12,7 @@ from swarm_agent.model.host.survey import BoundPort, ForeignContainer, ForeignMo
 from swarm_agent.model.service.container_labels import OWN_LABEL
 from swarm_agent.system.engine import EngineHttp, EngineRefusal
 from swarm_agent.system.listeners import normalize_address
-from swarm_agent.volumes.engine_volumes import ANONYMOUS, TASK_ID_LABEL
+from swarm_agent.volumes.engine_volumes import TASK_ID_LABEL
 
 PROJECT = "com.docker.compose.project"
 SERVICE_NAME = "com.docker.swarm.service.name"

@@ -108,7 +108,7 @@ def _survey_hosts(access: Access, desired: Desired, state: State) -> tuple[HostS
     names: set[str] = set()
     ports: set[str] = set()
     for given in desired.services.values():
-        named = (it["source"] for it in given["mounts"] if it["type"] == "volume" and it.get("source"))
+        named = (it["source"] for it in given["mounts"] if it["type"] in ("volume", "bind") and it.get("source"))
         names |= expand_slots(named, given.get("replicas"))
         ports |= {f"{it['published_port']}/{it['protocol']}" for it in given["publish"] if it["published_port"]}
     missing = {entry["name"] for entry in desired.networks.values()} - state.networks.keys()

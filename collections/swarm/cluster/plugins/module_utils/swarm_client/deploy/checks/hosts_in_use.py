@@ -6,12 +6,14 @@ Only what the stack does not have yet needs consent, so a long-standing neighbou
 from __future__ import annotations
 
 import ipaddress
+import posixpath
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from ...api.answers import Json
 from ...resources.constraints import meets_constraints
 from ...resources.patch import labels_of, read
+from ...resources.stack_successors import is_system_path
 from ...resources.survey import Container, HostSurvey, Port
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.writers import advise_stopping
@@ -21,7 +23,10 @@ from ..traffic.public_ports import list_port_addresses
 
 PORT = Kind("port", Severity.CONSENT, "the port", "A container or a program of a host serves a newly published port.")
 WRITER = Kind(
-    "writer", Severity.CONSENT, "the volume", "A container outside the cluster writes to a volume that the stack gains."
+    "writer",
+    Severity.CONSENT,
+    "the volume or path",
+    "A container outside the cluster writes to data that the stack gains.",
 )
 COPY = Kind("copy", Severity.ERROR, "the service", "A container outside the cluster runs the service on its data.")
 NETWORK = Kind("network", Severity.ERROR, "the network", "The manager's engine has a network of a new network's name.")
@@ -95,7 +100,7 @@ def check_hosts(state: State, plan: Plan) -> Iterator[Finding]:
         if host.error and (new_ports or new_volumes):
             fact = f"cannot check whether something on {host.hostname} uses the new ports or volumes: {host.error}"
             yield Finding(UNSEEN, host.hostname, fact)
-        yield from _check_ports(host, nodes.get(host.node_id, {}), new_ports, published)
+        yield from _check_ports(state.stack, host, nodes.get(host.node_id, {}), new_ports, published)
         yield from _check_writers(host, state, plan, new_volumes)
         if host.node_id == state.manager:  # other hosts give the overlay's bridge another name
             yield from _check_networks(host, plan)
@@ -114,17 +119,37 @@ def _name_container(container: Container) -> str:
     return f"container {container.name}{project}" if container.name else "a container outside the cluster"
 
 
-def _check_ports(host: HostSurvey, node: Json, new: set[Publication], old: set[Publication]) -> Iterator[Finding]:
-    holders = [(it.port, f"the program {it.process}" if it.process else "a program") for it in host.listeners]
-    holders += [(port, _name_container(it)) for it in host.containers for port in it.ports]
-    for port, holder in holders:
+def _advise_move(container: Container, stack: str) -> str:
+    if container.project in ("", stack):
+        return ""
+    return f"If that is this project, move it with --project-name {container.project}. "
+
+
+def _list_new_paths(short: str, state: State, plan: Plan) -> set[str]:
+    """Return the paths of the host that a service begins to write to."""
+
+    def list_paths(spec: Json | None) -> set[str]:
+        writable = (it["Source"] for it in list_mounts(spec) if it.get("Type") == "bind" and not it.get("ReadOnly"))
+        return {posixpath.normpath(path) for path in writable if not is_system_path(path)}
+
+    return (
+        list_paths(plan.services[short].spec) - list_paths(state.find_spec(short)) if short in plan.services else set()
+    )
+
+
+def _check_ports(
+    stack: str, host: HostSurvey, node: Json, new: set[Publication], old: set[Publication]
+) -> Iterator[Finding]:
+    holders = [(it.port, f"the program {it.process}" if it.process else "a program", "") for it in host.listeners]
+    holders += [(port, _name_container(it), _advise_move(it, stack)) for it in host.containers for port in it.ports]
+    for port, holder, advice in holders:
         taking = [it for it in new if it.covers(node, port)]
         taken = [it for it in old if it.covers(node, port) and not it.is_host_mode]
         if not taking or any(port.address or not it.subnets for it in taken):  # the stack has all its clients already
             continue
         subject = f"{port.number}/{port.protocol}".removesuffix("/tcp")
         fact = f"{holder} on {host.hostname} serves port {subject}"
-        remedy = "Publish another port, or free this one first."
+        remedy = f"{advice}Publish another port, or free this one first."
         if all(it.is_host_mode for it in taking):  # it takes nothing, and other hosts may have room
             yield Finding(PORT, subject, f"{fact}, so no task can publish it there", remedy).to_warning()
         else:
@@ -142,9 +167,12 @@ def _check_writers(host: HostSurvey, state: State, plan: Plan, new_volumes: set[
             finding = Finding(COPY, short, fact, f"No new task starts beside it; {stopping}")
             yield finding if short in plan.services else finding.to_warning()
         written = {mount.source for mount in container.mounts if mount.is_writable}
-        for name in sorted(written & (new_volumes - elsewhere)):
-            remedy = f"Two writers can destroy a database; {stopping}"
-            yield Finding(WRITER, name, f"{who} can write to volume {name}", remedy)
+        paths = _list_new_paths(container.service, state, plan)  # other programs often share a folder on purpose
+        for name in sorted(written & (new_volumes - elsewhere | paths)):
+            remedy = f"{_advise_move(container, state.stack)}Two writers can destroy a database; {stopping}"
+            yield Finding(
+                WRITER, name, f"{who} can write to {'the folder' if name in paths else 'volume'} {name}", remedy
+            )
 
 
 def _check_networks(host: HostSurvey, plan: Plan) -> Iterator[Finding]:

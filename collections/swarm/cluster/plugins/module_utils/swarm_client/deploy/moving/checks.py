@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import posixpath
+from collections.abc import Iterator, Sequence
 
 from ...api.answers import Json
 from ...resources.patch import read
@@ -10,11 +11,12 @@ from ...resources.survey import HostSurvey
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import CreateNetwork, Plan
+from ..checks.hosts_in_use import list_publications
 from ..checks.variables import parse_environment
 from ..data.kept_folders import FOLDER
 from ..data.project_folders import PATH, read_mount_labels
 from ..data.storage import read_fixed_host
-from ..desired import Desired, Options
+from ..desired import BRACES, Desired, Options
 from ..state import SLOT, State, list_mounts
 from .mounts import DataPlan, is_part_of, list_sent_files
 from .project import PROJECT, Container, Files, Project
@@ -29,6 +31,12 @@ VARIABLE = Kind(
 FILE = Kind(
     "move-file", Severity.CONSENT, "`SERVICE:PATH`", "A secret, a file or a read-only folder differs from the server's."
 )
+SETTING = Kind(
+    "move-setting",
+    Severity.CONSENT,
+    "`SERVICE.KEY`, a service or a file",
+    "The stack lacks a port, the command, a running service or a compose file of the Compose project.",
+)
 IMAGE = Kind("move-image", Severity.CONSENT, "the service", "The Compose container runs another version of the image.")
 LEFT = Kind("move-without", Severity.CONSENT, "`SERVICE:PATH`", "The data of a Compose container's mount stays behind.")
 REPLACE = Kind("move-over", Severity.CONSENT, "the volume", "The Compose project's data replaces that of a volume.")
@@ -38,6 +46,7 @@ NEIGHBOUR = Kind(
     "the other project or container",
     "It shares a network or a folder with the Compose project, but will not share it with the stack.",
 )
+_SAME_FILES = "Deploy with the compose files and the .env that the server's containers were started with."
 _MANUAL = "See docs/how-to/from-compose.md."
 
 
@@ -98,9 +107,9 @@ def _list_new_networks(plan: Plan) -> set[str]:
     return {it.name for it in plan.changes if isinstance(it, CreateNetwork)}
 
 
-def describe_move(project: Project, plan: Plan) -> Finding:
+def describe_move(project: Project) -> Finding:
     """Return the finding that the user's consent to the move covers."""
-    names = [it.name + ("" if it.service in plan.needs else " (not in the stack)") for it in project.containers]
+    names = [it.name + ("" if it.runs else " (stopped)") for it in project.containers]
     mounts = [f"{one.service}:{it['Destination']}" for one in project.containers for it in one.mounts if it["RW"]]
     fact = f"Compose has the project {project.name} on {project.hostname}: {', '.join(names) or 'no containers'}"
     data = f", with data in {', '.join(dict.fromkeys(mounts))}" if mounts else ""
@@ -121,12 +130,16 @@ def check_move(
     desired: Desired, state: State, plan: Plan, project: Project, data: DataPlan, record: Record
 ) -> Iterator[Finding]:
     """Yield the move itself, and each way in which the stack would differ from the containers."""
-    yield describe_move(project, plan)
+    yield describe_move(project)
     files = list_sent_files(desired)
     for container in (it for it in project.containers if it.service in plan.services):
         yield from _compare_variables(container, plan.services[container.service].spec)
+        yield from _compare_settings(container, plan.services[container.service].spec)
         yield from _compare_files(container, files[container.service])
         yield from _compare_image(container, desired, state, project)
+    for service in sorted({it.service for it in project.containers if it.runs} - plan.needs.keys()):
+        remedy = "If it has a profile, name that with --profile (profiles in Ansible)."
+        yield Finding(SETTING, service, f"Compose runs the service {service}, but the stack would not", remedy)
     for left in data.left:
         fact = f"the data of {left.service} in {left.target} stays behind in {left.source}, because {left.reason}"
         yield Finding(LEFT, f"{left.service}:{left.target}", fact, "To bring it along, mount a named volume there.")
@@ -143,13 +156,40 @@ def _compare_variables(container: Container, spec: Json) -> Iterator[Finding]:
     for name in sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
         change = "lose" if name not in new else "get the new" if name not in old else "get another value for the"
         fact = f"service {container.service} would {change} variable {name}"
-        remedy = "Deploy with the compose files and the .env that the server's containers were started with."
-        yield Finding(VARIABLE, f"{container.service}.{name}", fact, remedy)
+        yield Finding(VARIABLE, f"{container.service}.{name}", fact, _SAME_FILES)
+
+
+def compare_compose_files(project: Project, files: Sequence[str]) -> Iterator[Finding]:
+    """Yield each override file that the containers were started with, and that is not among these files."""
+    overrides = {path for it in project.containers for path in it.read_label("project.config_files").split(",")[1:]}
+    for path in sorted(overrides):
+        if (name := posixpath.basename(path)) not in map(posixpath.basename, files):
+            yield Finding(SETTING, name, f"Compose has also read {path}, and this deployment has not", _SAME_FILES)
+
+
+def _compare_settings(container: Container, spec: Json) -> Iterator[Finding]:
+    service, command = container.service, container.inspected["Config"].get("Cmd") or []
+    planned = [word.replace(BRACES, "{{") for word in read(spec, "TaskTemplate.ContainerSpec.Args") or ()]
+    if command != planned and (planned or command != read(container.image, "Config.Cmd")):
+        yield Finding(SETTING, f"{service}.command", f"service {service} would get another command", _SAME_FILES)
+    addresses = {f"{it.number}/{it.protocol}": it.subnets for it in list_publications([spec])}
+    for target, bindings in (read(container.inspected, "HostConfig.PortBindings") or {}).items():
+        for binding in (it for it in bindings or () if it["HostPort"].isdecimal() and int(it["HostPort"])):
+            port, address = f"{binding['HostPort']}/{target.partition('/')[2]}", binding["HostIp"]
+            if port not in addresses:
+                yield Finding(SETTING, f"{service}.{port}", f"service {service} would not publish {port}", _SAME_FILES)
+            elif address not in ("", "0.0.0.0", "::") and not addresses[port]:
+                fact = f"service {service} publishes {port} only on {address}, and would open it on all addresses"
+                yield Finding(SETTING, f"{service}.{port}", fact, _SAME_FILES)
 
 
 def _compare_files(container: Container, sent: dict[str, Files]) -> Iterator[Finding]:
     for mount in (it for it in container.mounts if it["Destination"] in sent):
         target = mount["Destination"]
+        if mount["RW"]:
+            fact = f"service {container.service} can write to {mount['Source']}, but would get a read-only copy"
+            remedy = "If it writes there, as to a SQLite database, mount the server's absolute path instead."
+            yield Finding(LEFT, f"{container.service}:{target}", fact, remedy)
         old, new = container.files.get(target, {}), sent[target]
         if paths := sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
             fact = f"service {container.service} would not get {join_names(paths)} as in the server's {mount['Source']}"

@@ -99,7 +99,7 @@ def assume_host(desired: Desired, state: State, project: Project) -> State:
 
 def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
     plan = make_plan(move.desired, state, move.options)
-    plan.findings.append(checks.describe_move(move.project, plan))
+    plan.findings.append(checks.describe_move(move.project))
     plan.notes.append("An earlier run has stopped Compose and copied its data, so nothing is copied again.")
     return state, plan, move
 
@@ -113,6 +113,7 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     state = replace(state, volume_files=state.volume_files | _preview_merges(move))
     plan = make_plan(desired, state, move.options)
     plan.findings += checks.check_move(desired, state, plan, project, data, move.record)
+    plan.findings += checks.compare_compose_files(project, move.options.origin.files)
     plan.notes += checks.describe_data(data)
     return state, plan, move
 

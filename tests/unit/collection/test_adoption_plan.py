@@ -143,3 +143,27 @@ def test_a_slots_host_is_that_of_its_last_container() -> None:
 
     assert find_host("shutdown", "failed", "rejected") == "failed"
     assert find_host("shutdown", "running", "failed") == "running"
+
+
+def test_a_volume_that_binds_a_folder_pins_its_service() -> None:
+    export = make_export("v")
+    defined_on_hosts = plan(export, external=frozenset("v"), folders={"v": "/srv"})
+    [mount] = export["services"][0]["TaskTemplate"]["ContainerSpec"]["Mounts"]
+    mount["VolumeOptions"] = {"DriverConfig": {"Options": {"type": "none", "o": "bind", "device": "/srv"}}}
+    for planned in (defined_on_hosts, plan(export)):
+        assert adoption.list_constraints(planned.spec) == ["node.hostname==b"] and not planned.adoptions
+
+
+@pytest.mark.parametrize(("path", "constraints"), [("/srv/www", ["node.hostname==b"]), ("/etc/ssl", [])])
+def test_a_reader_stays_with_the_folder_that_another_service_writes(path: str, constraints: list[str]) -> None:
+    export = make_export(path)
+    export["services"][0]["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["ReadOnly"] = True
+    export["services"].append({**make_export("/srv")["services"][0], "Name": "writer"})
+    assert adoption.list_constraints(plan(export).spec) == constraints
+
+
+def test_a_stopped_service_adopts_the_only_copy_that_the_former_hosts_have() -> None:
+    export = make_export("v", "", {"Replicated": {"Replicas": 0}})
+    del export["nodes"][2]
+    assert plan(export, copies={"v": {"b"}}).adoptions == {"v": "b"}
+    assert not plan(export, copies={"v": {"a", "b"}}).adoptions

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
 
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import list_constraints, list_tasks
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
@@ -36,6 +37,7 @@ class Target:
     external: frozenset[str] = frozenset()  # volumes that the hosts define with a driver or options
     owners: dict[str, str] = field(default_factory=dict)  # by managed volume: its host
     services: dict[str, Json] = field(default_factory=dict)  # specs by name
+    folders: dict[str, str] = field(default_factory=dict)  # of the external volumes that only bind a host's folder
 
     def find_hosts(self, spec: Json) -> set[str]:
         """Return the hosts that meet a service's constraints."""
@@ -71,13 +73,42 @@ def list_uses(export: Json, spec: Json) -> Iterator[Use]:
         return
     mode = spec.get("Mode") or {}
     at_once = read(mode, "Replicated.Replicas") or read(mode, "ReplicatedJob.MaxConcurrent") or 1
-    for mount in filter(_holds_data, read(spec, "TaskTemplate.ContainerSpec.Mounts") or []):
+    written = [it["Source"] for other in export.get("services") or [] for it in _list_mounts(other) if _holds_data(it)]
+    for mount in (it for it in _list_mounts(spec) if _holds_data(it) or _reads_data(it, written)):
         source = mount["Source"]
         has_one_writer = at_once == 1 or ".Task.Slot" in source or bool(mount.get("ReadOnly"))
         is_per_node = _is_global(spec) or ".Node." in source
         can_be_managed = mount.get("Type") == "volume" and has_one_writer and not is_per_node
         for task in list_tasks(export, spec) or [{"Slot": 1, "Hostname": ""}]:
             yield Use(spec["Name"], _expand(source, spec, task), task["Hostname"], can_be_managed)
+
+
+def locate_use(use: Use, export: Json, target: Target) -> Use:
+    """Complete a use with what the hosts show: the folder behind its volume, or the volume's only copy."""
+    if folder := target.folders.get(use.source):
+        return replace(use, source=folder, can_be_managed=False)
+    former, copies = {node["Hostname"] for node in export.get("nodes") or []}, target.copies.get(use.source, set())
+    if not use.host and len(copies) == 1 and copies <= former <= target.nodes.keys():
+        return replace(use, host=min(copies))
+    return use
+
+
+def find_bound_folder(options: Json | None) -> str:
+    """Return the host's folder that a volume's driver options bind, or ""."""
+    flags = (options or {}).get("o", "").split(",")
+    return str(options.get("device", "")) if options and {"bind", "rbind"}.intersection(flags) else ""
+
+
+def _list_mounts(spec: Json) -> Iterator[Json]:
+    for mount in read(spec, "TaskTemplate.ContainerSpec.Mounts") or []:
+        folder = find_bound_folder(read(mount, "VolumeOptions.DriverConfig.Options"))
+        yield {**mount, "Type": "bind", "Source": folder} if folder else mount
+
+
+def _reads_data(mount: Json, written: list[str]) -> bool:
+    """Return whether a bind mount shows a folder that a service writes to, or a part of it."""
+    path = PurePosixPath(mount.get("Source") or ".")
+    return path.is_absolute() and any(path.is_relative_to(it) for it in written if it != "/")
 
 
 def _is_global(spec: Json) -> bool:

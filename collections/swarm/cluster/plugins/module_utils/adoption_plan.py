@@ -13,7 +13,13 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import PIN, list_constraints, list_tasks
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import Target, Use, list_uses, plan_data
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import (
+    Target,
+    Use,
+    list_uses,
+    locate_use,
+    plan_data,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.constraints import parse_constraints
@@ -65,7 +71,7 @@ def plan_import(export: Json, target: Target, successors: Mapping[str, str], rep
         findings += _check_node(old, node, target)
 
     declared = {spec["Name"]: _rename_nodes(spec, renamed) for spec in export.get("services") or []}
-    uses = [use for spec in declared.values() for use in list_uses(export, spec)]
+    uses = [locate_use(use, export, target) for spec in declared.values() for use in list_uses(export, spec)]
     for name in target.services.keys() - declared.keys():  # an adoption would take these to other data
         uses += [replace(use, can_be_managed=False) for use in list_uses({}, target.services[name])]
     services = {name: _plan_service(export, spec, uses, target, replicas) for name, spec in declared.items()}

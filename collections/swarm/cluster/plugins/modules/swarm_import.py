@@ -136,7 +136,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.adoption import (
     same_service,
     select_services,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import Target, list_uses
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import Target, find_bound_folder, list_uses
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import encode_secrets, is_external
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_plan import check_secrets, plan_import
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
@@ -145,6 +145,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
     DIFFERENT,
+    UNKNOWN,
     Blobs,
     Wanted,
     compare,
@@ -241,15 +242,17 @@ class Import(Declaration):
                     f"cannot map node {old} to {new}: give a hostname of the export, and one of this cluster"
                 )
         uses = [use for spec in self.export.get("services") or [] for use in list_uses(self.export, spec)]
-        copies, external = {}, set()
+        copies, external, folders = {}, set(), {}
         for name in {use.source for use in uses if use.is_volume and "{{" not in use.source}:
             found = [it for it in self.client.optional(f"/swarm-agent/v1/volume-hosts/{name}") or [] if "Volume" in it]
             copies[name] = {it["Hostname"] for it in found if not is_external(it["Volume"])}
             if found and not copies[name]:
                 external.add(name)
+                folders[name] = find_bound_folder(found[0]["Volume"].get("Options"))
         return Target(
             nodes={name: find_node(listed, name) for name in hostnames},
             copies=copies,
+            folders=folders,
             external=frozenset(external),
             owners={it["Name"]: it["Hostname"] for it in list_managed_volumes(self.client) if it.get("NodeID")},
             services={it["Spec"]["Name"]: it["Spec"] for it in self.client.get("/services")},
@@ -324,7 +327,11 @@ class Import(Declaration):
         if not found:
             templating = read(wanted, "Templating.Name") or ""
             Blobs(self, "secret").present(Wanted(wanted["Name"], value, wanted["Labels"], templating=templating))
-        elif compare("secret", found, value) == DIFFERENT:
+        elif (verdict := compare("secret", found, value)) == UNKNOWN:
+            self.warnings.append(
+                f"secret {wanted['Name']} exists and cannot be compared, so this value is not imported"
+            )
+        elif verdict == DIFFERENT:
             self.conflicts.append(f"secret {wanted['Name']} already exists with different content")
 
     def _ids(self):

@@ -1,6 +1,7 @@
 ---
 # Removes the cluster: every host leaves it, and the agent, the router and their firewall rules are removed.
 # Engines get their former options back. Volumes stay, and so do the backups that the hosts keep.
+# The folders of a moved Compose project are outdated: first go back as docs/how-to/from-compose.md shows.
 #   ansible-playbook playbooks/reset.yml -e swarm_reset_confirm=yes
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml

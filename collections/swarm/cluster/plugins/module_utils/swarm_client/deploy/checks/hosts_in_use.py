@@ -21,6 +21,7 @@ from ..changes import CreateNetwork, Plan
 from ..state import SLOT, State, list_mounts
 from ..traffic.public_ports import list_port_addresses
 
+SURVEY_LEVEL = 7
 PORT = Kind("port", Severity.CONSENT, "the port", "A container or a program of a host serves a newly published port.")
 WRITER = Kind(
     "writer",
@@ -30,7 +31,12 @@ WRITER = Kind(
 )
 COPY = Kind("copy", Severity.ERROR, "the service", "A container outside the cluster runs the service on its data.")
 NETWORK = Kind("network", Severity.ERROR, "the network", "The manager's engine has a network of a new network's name.")
-UNSEEN = Kind("unseen-host", Severity.WARNING, "the host", "A host cannot tell what uses the new ports and volumes.")
+UNSEEN = Kind(
+    "unseen-host",
+    Severity.CONSENT,
+    "the host",
+    "A host that is up does not say whether Compose has a new stack's data.",
+)
 
 
 @dataclass(frozen=True)
@@ -99,7 +105,11 @@ def check_hosts(state: State, plan: Plan) -> Iterator[Finding]:
         host = _omit_project(whole, state.stack) if moves_project else whole
         if host.error and (new_ports or new_volumes):
             fact = f"cannot check whether something on {host.hostname} uses the new ports or volumes: {host.error}"
-            yield Finding(UNSEEN, host.hostname, fact)
+            is_silent = state.level >= SURVEY_LEVEL and read(nodes.get(host.node_id), "Status.State") == "ready"
+            if is_silent and plan.volumes and not (state.departed or present or moves_project):
+                yield Finding(UNSEEN, host.hostname, fact, "It may run this project with Compose, so try again.")
+            else:
+                yield Finding(UNSEEN, host.hostname, fact).to_warning()
         yield from _check_ports(state.stack, host, nodes.get(host.node_id, {}), new_ports, published)
         yield from _check_writers(host, state, plan, new_volumes)
         if host.node_id == state.manager:  # other hosts give the overlay's bridge another name

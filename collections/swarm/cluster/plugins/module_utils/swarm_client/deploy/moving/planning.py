@@ -41,8 +41,6 @@ def plan_with_move(client: Client, desired: Desired, state: State, options: Opti
         return state, plan, None
 
     node, hostname = hosts[0].node_id, hosts[0].hostname
-    if hosts[0].error:
-        raise ClientError(f"cannot continue the move of {desired.name} on {hostname}: {hosts[0].error}")
     host = ComposeHost(NodeClient(client, node, hostname), desired.name, node, hostname)
     project = host.read_project()
     if not project.containers and not state.services:
@@ -100,7 +98,7 @@ def assume_host(desired: Desired, state: State, project: Project) -> State:
 def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
     plan = make_plan(move.desired, state, move.options)
     plan.findings.append(checks.describe_move(move.project))
-    plan.notes.append("An earlier run has stopped Compose and copied its data, so nothing is copied again.")
+    plan.notes.append("Compose is stopped and the stack has its data, so nothing is copied again.")
     return state, plan, move
 
 

@@ -29,7 +29,8 @@
         that: swarm_reset_confirm | bool
         fail_msg: >-
           This removes the cluster on {{ ansible_play_hosts | join(', ') }} with its services, secrets and configs.
-          playbooks/backup.yml creates a backup. To continue, add -e swarm_reset_confirm=yes.
+          playbooks/backup.yml creates a backup. The folders of a moved Compose project are outdated, so first go back
+          as docs/how-to/from-compose.md shows. To continue, add -e swarm_reset_confirm=yes.
         quiet: true
       run_once: true
       any_errors_fatal: true

@@ -18,7 +18,7 @@ from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.store.view import Change, Reader
 from swarm_client.rules.words import format_count
 
-from . import access_keys, disks, encryption, faults, floating, images, receivers, stalls
+from . import access_keys, disks, encryption, faults, floating, images, moves, receivers, stalls
 from .activity import describe_activities, judge_activity
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
@@ -196,6 +196,7 @@ class OverviewTracker:
         problems += floating.problems(view, now)
         problems += encryption.problems(view)
         problems += access_keys.find_problems(view, now)
+        problems += moves.find_problems(view, now)
         problems.sort(key=lambda one: (one.severity != "bad", _RANKS.get(one.kind, 0), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"

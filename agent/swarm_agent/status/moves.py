@@ -1,0 +1,37 @@
+"""The moves of Compose projects that no client continues, as problems. The project's site may be down.
+
+A client keeps a move's record in the config STACK.move-NUMBER, and renews the config STACK.deploy-lock while it works.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from swarm_agent.model import times
+from swarm_agent.model.objects import Config
+from swarm_agent.store.view import Reader
+
+from .schema import Problem
+
+_RECORD = re.compile(r"(.+)\.move-\d+")
+_LOCK_EXPIRY = 30 * times.SECOND
+
+
+def find_problems(view: Reader, now: int) -> Iterator[Problem]:
+    """Yield one problem for each stack with a record and without a live lock."""
+    records: dict[str, list[str]] = {}
+    for config in view.all(Config):
+        if not config.spec.labels and (found := _RECORD.fullmatch(config.spec.name)):
+            records.setdefault(found[1], []).append(config.spec.name)
+    for stack, names in records.items():
+        locks = view.find(Config, name=f"{stack}.deploy-lock")
+        if any(now - times.parse_rfc3339(lock.updated_at) < _LOCK_EXPIRY for lock in locks):
+            continue
+        yield Problem(
+            kind="cluster",
+            id=f"move-{stack}",
+            name=f"stack {stack}",
+            text="its move from Compose is unfinished",
+            reason=f"deploy it again; to stay with Compose, run swarm docker config rm {' '.join(sorted(names))}",
+        )

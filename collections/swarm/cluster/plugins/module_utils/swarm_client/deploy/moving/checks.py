@@ -250,7 +250,8 @@ def _check_neighbours(plan: Plan, project: Project, data: DataPlan) -> Iterator[
         for owner in sorted(set(map(_name_owner, project.list_guests(network))) - {project.name}):
             fact = f"{owner} shares the network {network} with {project.name}, and could not reach the stack on it"
             severity = Severity.ERROR if network in _list_new_networks(plan) else None  # the stack needs its name
-            yield Finding(NEIGHBOUR, owner, fact, f"Connect them through a published port first. {_MANUAL}", severity)
+            remedy = f"Connect it through a published port or an overlay, and disconnect it from {network}. {_MANUAL}"
+            yield Finding(NEIGHBOUR, owner, fact, remedy, severity)
     for other in (it for it in project.others if not it["Names"][0].startswith("/swarm-")):  # the agent's own
         sources = [it.get("Name") or it.get("Source", "") for it in other["Mounts"] or ()]
         for volume, source in data.copies.items():

@@ -18,9 +18,12 @@ import pytest
 from ansible.module_utils.common import warnings
 from ansible.module_utils.testing import patch_module_args
 
+from swarm_agent.api import surveys
 from swarm_agent.manager.control import levels
+from swarm_agent.model.host.survey import HostSurvey
 from swarm_agent.model.levels import CURRENT, LevelReport
 from swarm_agent.node.introspection import Introspection
+from swarm_agent.rpc.engine_streams import ask_engines
 from tests.unit.api.kit import Door, http_engine, open_door
 
 Module = Callable[..., Awaitable[dict[str, Any]]]
@@ -86,7 +89,13 @@ def module(door: Door) -> Module:
 
 @pytest.fixture
 async def upgraded(swarm: Door, monkeypatch: pytest.MonkeyPatch) -> Door:
-    """Like `swarm`, at this agent's feature level."""
+    """Like `swarm`, at this agent's feature level. A node without an engine answers a survey as an empty host."""
+
+    async def ask_hosts(node_ids, *question):
+        connected = [it for it in node_ids if it in swarm.node.engines]
+        return dict.fromkeys(node_ids, HostSurvey()) | await ask_engines(connected, *question)
+
+    monkeypatch.setattr(surveys, "ask_engines", ask_hosts)
     monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(CURRENT, CURRENT))
     await swarm.store.update(lambda tx: levels.raise_to(tx, CURRENT))
     return swarm

@@ -168,3 +168,11 @@ def test_a_first_deployment_with_data_does_not_take_a_slow_host_for_an_empty_one
     state = State("shop", level, nodes=[NODE | {"Status": {"State": status}}], survey=(replace(HOST, error="slow"),))
     plan = Plan([DeclareService("db", "shop_db", make_spec(), None, {}, {})], volumes={"data1"})
     assert [(it.words, it.stops) for it in check_hosts(state, plan)] == [("unseen-host:host1", stops)]
+
+
+async def test_a_first_deployment_with_data_stops_for_a_host_that_does_not_answer(upgraded, project, command):
+    upgraded.node.engines[NODE_ID] = project / "nothing.sock"
+    (project / "compose.yaml").write_text("services: {web: {image: web:1, volumes: ['data:/d']}}\nvolumes: {data: {}}")
+    code, output = await command("--dry-run")
+    assert code == 1 and "--allow unseen-host:first" in output, output
+    assert (await command("--dry-run", "--allow=unseen-host:first"))[0] == 0

@@ -89,10 +89,10 @@ def module(door: Door) -> Module:
 
 @pytest.fixture
 async def upgraded(swarm: Door, monkeypatch: pytest.MonkeyPatch) -> Door:
-    """Like `swarm`, at this agent's feature level. A node without an engine answers a survey as an empty host."""
+    """Like `swarm`, at this agent's feature level. A node without an agent answers a survey as an empty host."""
 
     async def ask_hosts(node_ids, *question):
-        connected = [it for it in node_ids if it in swarm.node.engines]
+        connected = [it for it in node_ids if swarm.node.engines.get(it) == swarm.path]
         return dict.fromkeys(node_ids, HostSurvey()) | await ask_engines(connected, *question)
 
     monkeypatch.setattr(surveys, "ask_engines", ask_hosts)

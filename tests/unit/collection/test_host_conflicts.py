@@ -12,6 +12,7 @@ import pytest
 from swarm_agent.api.keyed.surveys import redact_survey
 from swarm_agent.api.surveys import SurveyQuestion
 from swarm_agent.model.host import survey as agent
+from swarm_agent.rpc.engine_streams import ask_engines
 from swarm_agent.system.listeners import find_listeners
 from swarm_client.api.answers import parse_answer
 from swarm_client.api.client import Client
@@ -170,8 +171,8 @@ def test_a_first_deployment_with_data_does_not_take_a_slow_host_for_an_empty_one
     assert [(it.words, it.stops) for it in check_hosts(state, plan)] == [("unseen-host:host1", stops)]
 
 
-async def test_a_first_deployment_with_data_stops_for_a_host_that_does_not_answer(upgraded, project, command):
-    upgraded.node.engines[NODE_ID] = project / "nothing.sock"
+async def test_a_first_deployment_with_data_stops_for_a_silent_host(upgraded, project, command, monkeypatch):
+    monkeypatch.setattr("swarm_agent.api.surveys.ask_engines", ask_engines)
     (project / "compose.yaml").write_text("services: {web: {image: web:1, volumes: ['data:/d']}}\nvolumes: {data: {}}")
     code, output = await command("--dry-run")
     assert code == 1 and "--allow unseen-host:first" in output, output

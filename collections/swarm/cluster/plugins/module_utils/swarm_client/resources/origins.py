@@ -45,7 +45,7 @@ class Revision:
     @property
     def is_clean(self) -> bool:
         """Whether it is a commit without changes."""
-        return bool(self.commit_id) and self.commit.split(" ")[0] == self.commit_id
+        return bool(self.commit_id) and self.commit.partition(" ")[0] == self.commit_id
 
     @property
     def is_partial(self) -> bool:

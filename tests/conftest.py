@@ -13,6 +13,10 @@ from tests.suites import SUITES, suite_of
 
 one_library.install()
 
+# The product treats pipelines differently. A test plays a person's machine unless it sets one of these itself.
+for _sign in ("CI", "JENKINS_URL", "TF_BUILD", "TEAMCITY_VERSION"):
+    os.environ.pop(_sign, None)
+
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     pluginmanager.register(sharing)

@@ -60,7 +60,6 @@ class Team:
 
 @pytest.fixture
 def team(shop, tmp_path, monkeypatch):
-    monkeypatch.delenv("CI", raising=False)
     return Team(tmp_path, monkeypatch)
 
 

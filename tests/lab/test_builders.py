@@ -47,7 +47,7 @@ def stall(lab, tmp_path_factory):
     first.docker("node promote host2")
     project = Project(first, tmp_path_factory.mktemp("builders") / "stall")
     project.write("compose.yaml", COMPOSE)
-    project.write("web/Dockerfile", "FROM tiny:1\nCOPY version /version\n")
+    project.write("web/Dockerfile", "FROM localhost/tiny:1\nCOPY version /version\n")
     project.write("pages/index", "page ")
     return project
 

@@ -158,10 +158,10 @@ async def test_an_unsupported_option_rejects_or_fails_the_task_with_the_engines_
 
 
 async def test_a_missing_image_is_rejected_with_swarms_error_message(bench: Bench) -> None:
-    task = make_task(image="alpine")
+    task = make_task(image="localhost/absent")
     bench.assign(task)
     status = await bench.seen.state(task, TaskState.REJECTED)
-    assert status.err.startswith("No such image: alpine:latest (")
+    assert status.err.startswith("No such image: localhost/absent:latest (")
     assert status.message == "preparing"
     assert bench.containers() == []
 

@@ -227,7 +227,7 @@ async def test_a_folder_is_sent_without_an_engine(upgraded, deploy, project, man
     monkeypatch.setenv("SWARM_LOCAL_ENGINE", "unix:///no/engine")
     manager.load_image()
     (project / "app/bulk").write_bytes(bytes(2 << 20))  # too large for a config
-    (project / "compose.yaml").write_text("services: {web: {image: 'tiny:1', volumes: ['./app:/app:ro']}}")
+    (project / "compose.yaml").write_text("services: {web: {image: 'localhost/tiny:1', volumes: ['./app:/app:ro']}}")
     await deploy("--builder", "local")
     (mount,) = (await upgraded.call("GET", "/services/shop_web"))[1]["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"]
     assert file_in(manager, mount["Source"], "/content/line", tmp_path) == b"one"
@@ -434,8 +434,8 @@ async def test_a_key_reaches_only_its_own_builds_and_shared_images(keyed, manage
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = reference
         return (await keyed.call("POST", "/services/create", spec))[0]
 
-    pinned = [f"{it}@{image}" for it in (name, tag, "tiny:1", "swarm-build/shop:t")]
-    for number, reference in enumerate([name, tag, image, image[:19], image[7:], *pinned, f"tiny:1@{own}"]):
+    pinned = [f"{it}@{image}" for it in (name, tag, "localhost/tiny:1", "swarm-build/shop:t")]
+    for number, reference in enumerate([name, tag, image, image[:19], image[7:], *pinned, f"localhost/tiny:1@{own}"]):
         assert await create(reference, number) == 403, reference
         assert await keyed.call("GET", f"{API}/images?name={reference}") == (200, [])
         assert (await keyed.call("GET", f"/distribution/{reference}/json"))[0] == 403
@@ -445,7 +445,7 @@ async def test_a_key_reaches_only_its_own_builds_and_shared_images(keyed, manage
         assert (await keyed.call("DELETE", f"/images/{reference}"))[0] == 404
     assert (await keyed.call("POST", f"/images/{own}/tag?repo=postgres&tag=16"))[0] == 403
     assert listed(manager) == before
-    assert await create("tiny:1", "a") == await create(f"swarm-build/shop:t@{own}", "b") == 201
+    assert await create("localhost/tiny:1", "a") == await create(f"swarm-build/shop:t@{own}", "b") == 201
     assert (await keyed.call("POST", f"/images/{own}/tag?repo=swarm-build/shop&tag=u"))[0] == 201
     assert (await keyed.call("DELETE", "/images/swarm-build/shop:t"))[0] == 200
 

@@ -36,7 +36,7 @@ options:
     version_added: 0.6.0
   services:
     description:
-      - Whether all tasks of each service must be running.
+      - Whether all tasks of each service must be running. Jobs, and one-shot services that have completed, need none.
     type: bool
     default: true
   routers:

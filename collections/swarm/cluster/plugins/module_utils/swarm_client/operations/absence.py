@@ -19,6 +19,7 @@ from ..resources.patch import labels_of
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
 from ..resources.volumes import list_managed_volumes
 from ..rules.remedies import Action, advise_verb
+from .readiness import list_completed_services
 
 LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
 COSTS = ("volume", "data", "service", "router", "manager", "quorum")
@@ -249,6 +250,7 @@ class Absence:
     def _list_cluster_problems(self) -> list[str]:
         nodes, services = self._client.get("/nodes"), self._client.get("/services", status=True)
         ignored = {*self._ignored, *short_by_drains(nodes, services, list_managed_volumes(self._client))}
+        ignored.update(list_completed_services(self._client, services))
         answer = self.read_status(with_names=False)
         unsettled = answer["Unsettled"]
         found = [

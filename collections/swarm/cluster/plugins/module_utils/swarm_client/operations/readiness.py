@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..deploy.progress import is_server, list_ended_slots
 from ..resources.health import problems, short_by_drains
+from ..resources.patch import read
 from ..resources.routes import describe_router_problem, find_floating_problems, read_routers
 from ..resources.volumes import list_managed_volumes
 
@@ -23,10 +26,24 @@ def check_health(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple
         routers = read_routers(client, nodes) if params.get("routers") else []
         volumes = list_managed_volumes(client) if services and params.get("drained_slots") else []
         floating = find_floating_problems(client, params.get("floating_addresses") or [])
+        completed = list_completed_services(client, services)
     except ClientError as error:
         return False, (0, [str(error)])
-    ignored = [*params.get("ignore_services", ()), *short_by_drains(nodes, services, volumes)]
+    ignored = [*params.get("ignore_services", ()), *completed, *short_by_drains(nodes, services, volumes)]
     found = problems(nodes, services, params["nodes"], ignored, params.get("managers", True)) + floating
     chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
     found += filter(None, map(describe_router_problem, chosen))
     return not found, (len(nodes), found)
+
+
+def list_completed_services(client: Client, services: list[Json]) -> list[str]:
+    """Return the names of the one-shot services whose slots have all completed. A server that exits is down."""
+    names = []
+    for service in services:
+        may_end = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") in ("none", "on-failure")
+        desired, running = read(service, "ServiceStatus.DesiredTasks"), read(service, "ServiceStatus.RunningTasks")
+        if may_end and desired and not running and not is_server(service):
+            ended = list_ended_slots(service, client.get("/tasks", filters={"service": {service["ID"]: True}}))
+            if set(ended) == {"complete"} and len(ended) >= desired:
+                names.append(service["Spec"]["Name"])
+    return names

@@ -24,3 +24,25 @@
     hosts: "{{ adopt_surveys.results | selectattr('host', 'defined') | map(attribute='host') }}"
     secrets: "{{ swarm_adopt_secrets }}"
     allow: "{{ swarm_adopt_allow }}"
+
+- name: Check that a switch on the same hosts is prepared
+  when: inventory_hostname in adopt_members
+  vars:
+    adopt_members: "{{ groups['managers'] | default([]) + groups['workers'] | default([]) }}"
+  block:
+    - name: Look for the agents
+      swarm.cluster.swarm_info:
+      check_mode: true
+      delegate_to: "{{ item }}"
+      loop: "{{ adopt_surveys.results | selectattr('host', 'defined') | map(attribute='item') | intersect(adopt_members) }}"
+      register: adopt_agents
+
+    - name: Check that each host has an agent
+      ansible.builtin.assert:
+        that: adopt_bare | length == 0
+        fail_msg: >-
+          The export is saved, but no agent runs on {{ adopt_bare | join(', ') }}. Run site.yml --skip-tags cluster before
+          you stop the Swarm, or the services stay down during the installation.
+        quiet: true
+      vars:
+        adopt_bare: "{{ adopt_agents.results | selectattr('local_state', 'eq', 'absent') | map(attribute='item') | sort }}"

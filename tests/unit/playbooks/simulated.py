@@ -172,11 +172,22 @@ def swarm_problem_info(name: str, host: dict[str, Any], arguments: dict[str, Any
     return {"problems": [problem for one in hosts for problem in one.get("problems", ())]}
 
 
+def swarm_export_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return an empty export."""
+    return {"export": {}}
+
+
+def swarm_export_host_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return an empty survey."""
+    return {"host": {}}
+
+
 ANSWERS = {
     function.__name__: function
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
-        swarm_volume_info, swarm_recovery, swarm_problem_info, swarm_netcheck, swarm_quorum,
+        swarm_volume_info, swarm_recovery, swarm_problem_info, swarm_netcheck, swarm_quorum, swarm_export_info,
+        swarm_export_host_info,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

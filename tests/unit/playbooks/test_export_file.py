@@ -69,6 +69,19 @@ def test_a_run_that_would_do_nothing_fails(fleet: Fleet, variables: str, limit: 
     assert done.code != 0 and said in done.text, done.text
 
 
+@pytest.mark.parametrize(
+    ("group", "state", "stops"),
+    [("managers", "absent", True), ("managers", "inactive", False), ("old", "absent", False)],
+)
+def test_only_a_switch_on_the_same_hosts_needs_agents(fleet: Fleet, group: str, state: str, stops: bool) -> None:
+    fleet.groups["old"] = {}
+    fleet.add("source", group)
+    fleet.add("second", "workers", info={"local_state": state})
+    done = fleet.play("playbooks/adopt.yml", "-e", "swarm_adopt_from=source swarm_adopt_save=f")
+    assert bool(done.code) == ("no agent runs on second." in done.text) == stops, done.text
+    assert fleet.calls("swarm_export_file")
+
+
 async def test_an_export_file_is_encrypted_and_imports_exact_secrets(tmp_path: Path) -> None:
     file, playbook, password = (tmp_path / name for name in ("swarm.vault", "play.yml", "password"))
     playbook.write_text(PLAYBOOK)

@@ -1,7 +1,7 @@
 ---
 # Removes the cluster: every host leaves it, and the agent, the router and their firewall rules are removed.
 # Engines get their former options back. Volumes stay, and so do the backups that the hosts keep.
-# The folders of a moved Compose project are outdated: first go back as docs/how-to/from-compose.md shows.
+# It removes nothing while a moved Compose project's folders are outdated; see docs/how-to/from-compose.md.
 #   ansible-playbook playbooks/reset.yml -e swarm_reset_confirm=yes
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
@@ -29,8 +29,7 @@
         that: swarm_reset_confirm | bool
         fail_msg: >-
           This removes the cluster on {{ ansible_play_hosts | join(', ') }} with its services, secrets and configs.
-          playbooks/backup.yml creates a backup. The folders of a moved Compose project are outdated, so first go back
-          as docs/how-to/from-compose.md shows. To continue, add -e swarm_reset_confirm=yes.
+          playbooks/backup.yml creates a backup. To continue, add -e swarm_reset_confirm=yes.
         quiet: true
       run_once: true
       any_errors_fatal: true
@@ -39,6 +38,18 @@
       swarm.cluster.swarm_info:
       check_mode: true
       register: reset_state
+      failed_when: false  # a manager without quorum cannot list the nodes, but it can leave
+
+    # Unreachable hosts have dropped out by now, so they do not stop the others.
+    - name: Check that no host refuses the removal
+      swarm.cluster.swarm_agent:
+        state: absent
+        home: "{{ swarm_agent_home }}"
+        state_dir: "{{ swarm_state_dir }}"
+      check_mode: true
+      diff: false
+      changed_when: false
+      any_errors_fatal: true
 
     # Hosts leave one at a time, managers last. The last manager ends the cluster, so no quorum is needed.
     - name: Leave the cluster
@@ -47,7 +58,7 @@
         force: true
         wait_timeout: 120
       throttle: 1
-      when: reset_state.local_state not in ['absent', 'inactive']
+      when: reset_state.local_state | default('active') not in ['absent', 'inactive']
 
     - name: Remove the agent
       swarm.cluster.swarm_agent:

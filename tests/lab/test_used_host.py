@@ -138,6 +138,12 @@ def test_only_the_stack_returns_after_a_reboot(owner):
     assert owner.compose("up -d", check=False).code != 0
 
 
+def test_the_uninstall_stops_at_the_outdated_folders(owner):
+    refusal = play("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes", check=False)
+    assert refusal.returncode != 0 and not any(refusal.changed.values())
+    assert "volume shop.uploads" in refusal.stdout and "volume shop_app.1.state" in refusal.stdout
+
+
 def test_the_way_back_has_the_stacks_writes(owner):
     owner.follow(*(step.command for step in PAGE["Go back"]))
     assert set(owner.compose("exec app stat -c %u:%g /state /state/late /uploads /uploads/late").lines) == {"70:71"}

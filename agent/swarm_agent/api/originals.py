@@ -24,7 +24,8 @@ from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.system.engine import EngineError
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
-from swarm_agent.volumes.originals import open_original
+from swarm_agent.volumes.originals import note_original, open_original
+from swarm_agent.volumes.store import VolumeStore
 from swarm_agent.worker.merged_volume import MergedVolume
 from swarm_agent.worker.merging import content_of
 from swarm_agent.worker.trees import Tree
@@ -57,6 +58,8 @@ async def copy(context: LocalContext) -> Response:
     if volumes is None:
         raise Unavailable("this host is in no cluster")
     async with _open_source(context) as folder, contextlib.aclosing(archives.pack_entry(folder, ".", name)) as pieces:
+        store, source = VolumeStore(await EngineVolumes(context.engine).data_root()), context.request.query["source"]
+        await asyncio.to_thread(note_original, context.node.settings.state_dir, store, name, source)
         return json_response(await archives.unpack(volumes, name, pieces, owner="", allow_empty=True), status=201)
 
 

@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 from swarm_agent.model.service.container_labels import COPY
+from swarm_agent.pki.files import write_vital
 from swarm_agent.system.engine import EngineHttp, EngineRefusal
 
 from .errors import VolumeError
 from .holder import remove_container, require_empty_image, sleeper
+from .store import VolumeStore
 
 _TARGET = "/original"
 
@@ -45,6 +48,12 @@ async def open_original(engine: EngineHttp, source: str, *, writable: bool = Fal
         _require_folder(folder, source)
     finally:
         await _remove_viewer(engine, container, name)
+
+
+def note_original(state_dir: Path, store: VolumeStore, name: str, source: str) -> None:
+    """Note that a volume replaces an original. An uninstall reads it (module_utils/moved_data.py). Blocking."""
+    note = {"source": source, "data": str(store.data(name)), "marker": str(store.folder("markers", name))}
+    write_vital(state_dir / "swarm-originals" / f"{name}.json", json.dumps(note).encode())
 
 
 def _require_folder(folder: Path, source: str) -> None:

@@ -11,6 +11,8 @@ from pathlib import Path
 
 STATE_FOLDERS = ("certificates", "images", "raft", "router", "worker")
 STATE_FILES = ("state.json", "state.json.new", "raft-keys.json", "raft-keys.json.new")
+ORIGINALS = "swarm-originals"  # see moved_data.py
+_OWN_PREFIXES = ("swarm-reserve", ".swarm-agent-", ORIGINALS)
 
 
 def _list_names(folder: str) -> list[str]:
@@ -29,7 +31,7 @@ def find_taken_names(state_dir: str) -> list[str]:
 def list_state_entries(state_dir: str) -> list[str]:
     """Return the names in a state folder that are the agent's."""
     common = () if find_taken_names(state_dir) else STATE_FOLDERS + STATE_FILES
-    return [it for it in _list_names(state_dir) if it in common or it.startswith(("swarm-reserve", ".swarm-agent-"))]
+    return [it for it in _list_names(state_dir) if it in common or it.startswith(_OWN_PREFIXES)]
 
 
 def plan_removal(folder: str, own: Collection[str]) -> list[str]:

@@ -36,6 +36,7 @@ options:
       - Whether the agent should be installed. V(absent) stops the agent and removes its versions, unit, settings and
         commands, the router and the user C(swarm-access). The host should leave its cluster first.
       - Other files in O(home) and O(state_dir) stay.
+      - V(absent) fails, also in check mode, while a volume has data that was copied from a Compose project on the host.
     type: str
     choices: [present, absent]
     default: present
@@ -196,7 +197,7 @@ deferred:
   type: bool
   returned: with O(state=present)
 refused:
-  description: Whether the module left the agent alone because a restart would have harmed the cluster.
+  description: Whether the module left the agent alone because a restart or a removal would have done harm.
   type: bool
   returned: failure
   version_added: 0.5.0
@@ -222,6 +223,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     contexts,
     data_tools,
     feature_level,
+    moved_data,
     needrestart,
     own_files,
     router_address,
@@ -569,6 +571,8 @@ def main():
     )
     home, units = Home(module, module.params["home"]), AgentUnits(module, setting(module, "socket", SOCKET))
     if module.params["state"] == "absent":
+        if refusal := moved_data.explain_refusal(module.params["state_dir"] or setting(module, "state_dir", STATE_DIR)):
+            module.fail_json(msg=refusal, refused=True)
         previous = home.current()
         actions = remove(module, home, units)
         diff = {"before": {"version": previous}, "after": {"version": ""}} if previous else {}

@@ -68,7 +68,7 @@ ROWS = (
         "bad_releases",
     ),
     ("A/*floating* U/router_address.py L/rules/router_vrrp.py", "floating_address failover"),
-    ("L/deploy/moving/* A/*/originals.py docs/how-to/from-compose.md", "used_host"),
+    ("L/deploy/moving/* A/*/originals.py U/moved_data.py docs/how-to/from-compose.md", "used_host moved_data"),
     ("A/volumes/foreign/* A/*survey* A/system/listeners.py L/*survey* L/*hosts_in_use*", "one_writer hosts_in_use"),
     ("A/*volume* L/*/volume* S/*volume*", "volumes volume_hosts rounds"),
     ("A/logs/* A/*/log_* A/*/ends* A/*job* A/worker/ending.py S/project/log* S/project/job.py", "last_night engines"),

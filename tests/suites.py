@@ -28,6 +28,7 @@ ROWS = (
     ("tests/unit/collection/test_wheel.py", "test"),
     ("tests/unit/collection/test_builders.py", "test"),  # starts engines
     ("tests/unit/volumes/test_holder.py", "test"),  # starts an engine
+    ("tests/unit/collection/test_moved_data.py", "deep"),  # starts an engine, and fills a disk
     # They download two releases of restic.
     ("tests/unit/backups/test_restic.py", "deep"),
     ("tests/unit/backups/scratch/test_backup_reads.py", "deep"),

@@ -183,8 +183,8 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
     checks = {"nodes": [] if is_drain else [node_id], "managers": False, "services": is_drain, "drained_slots": True}
 
     def is_healthy() -> tuple[bool, list[str]]:
-        healthy, (_count, problems) = readiness.check_health(client, checks)
-        return healthy, problems
+        _count, problems = readiness.check_health(client, checks)
+        return not problems, problems
 
     advice = f"\n{hostname} is active, and gets tasks as soon as it is ready."
     if is_drain:

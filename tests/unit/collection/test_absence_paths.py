@@ -37,3 +37,10 @@ async def test_no_other_host_follows(upgraded: Door, module: Module, name, avail
     await add_hosts(upgraded, NodeSpec(availability=availability))
     told = await module("swarm_absence", name=name, wait_timeout=0, accept=["manager", "quorum"])
     assert (CLOSED in told["msg"]) if is_refused else not told.get("failed"), told
+
+
+async def test_a_cancelled_reboot_activates_the_host(upgraded: Door, module: Module) -> None:
+    await add_hosts(upgraded, NodeSpec(role="worker", availability="pause", labels={LABEL: "boot"}))
+    assert (await module("swarm_absence", name="b", state="cancelled"))["changed"]
+    spec = upgraded.store.view().get(Node, "b").spec
+    assert spec.availability == "active" and not spec.labels

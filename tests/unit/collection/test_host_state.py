@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import host_state
+from ansible_collections.swarm.cluster.plugins.modules.swarm_agent import wait_for_return
 
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError, Unreachable
@@ -64,3 +66,11 @@ def test_an_agent_that_does_not_answer_yet_is_not_back() -> None:
     agent = Agent([])
     agent.answers["/info"] = Unreachable("nothing listens there")
     assert host_state.check_recovery(agent, ("active", [])) == (False, "nothing listens there")
+
+
+def test_the_module_fails_only_if_the_host_stays_away() -> None:
+    module = Mock(params={"wait_timeout": 0})
+    wait_for_return(module, Agent([manager("a")]), ("active", []))
+    module.fail_json.assert_not_called()
+    wait_for_return(module, Agent([], state="pending"), ("active", []))
+    assert "its state is pending" in module.fail_json.call_args.kwargs["msg"]

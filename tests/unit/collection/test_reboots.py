@@ -1,5 +1,6 @@
 """The decisions of reboot.yml. sim/test_reboot.py covers the tasks, and operations/test_reboot.py real hosts."""
 
+import asyncio
 import re
 import socket
 from pathlib import Path
@@ -8,7 +9,9 @@ import pytest
 from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.filter.reboots import reboot_notes, reboot_turns
 from ansible_collections.swarm.cluster.plugins.module_utils import reboot
+from ansible_collections.swarm.cluster.plugins.modules.swarm_reboot import rejoin
 
+from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.absence import LABEL, explain_refusal, find_lost_folders, format_reboot_state
 
@@ -119,3 +122,22 @@ def test_data_that_need_not_last_costs_nothing(cluster):
 def test_a_silent_engine_does_not_prevent_its_reboot():
     [finding] = find_lost_folders(Cluster(engine_error=ClientError("timed out")), "n")
     assert finding["Severity"] == "warning" and "timed out" in finding["Text"]
+
+
+async def test_a_rebooted_host_must_be_back_in_its_cluster(door, tmp_path):
+    params = {"boot": "earlier", "wait_timeout": 0}
+    for path, problem in ((tmp_path / "none", "nothing listens"), (door.path, "it is inactive")):
+        with pytest.raises(ClientError, match=f"not in the cluster after 0 s: .*{problem}"):
+            await asyncio.to_thread(rejoin, Client(path), params)
+    await door.call("POST", "/swarm/init", {})
+    await asyncio.to_thread(rejoin, Client(door.path), params)
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_the_address_is_released_even_if_a_client_stays(monkeypatch, is_busy):
+    monkeypatch.setattr(reboot, "FINISH", 0.1)
+    monkeypatch.setattr(reboot, "has_connections", lambda *_: is_busy)
+    monkeypatch.setattr(reboot.signal, "signal", lambda *_: None)
+    programs = []
+    reboot.release_address("192.0.2.9", lambda command: programs.append(command[0]) or (0, "", ""))
+    assert programs == ["iptables", "systemctl", "iptables"]

@@ -28,7 +28,7 @@ def read_state(client):
 
 
 def check_recovery(client, before):
-    """Return (whether the host is as healthy as `before`, remaining problems), for polling.until."""
+    """Return (whether the host is as healthy as `before`, remaining problems)."""
     try:
         state, found = read_state(client)
     except ClientError as error:

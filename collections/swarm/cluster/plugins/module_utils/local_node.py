@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
@@ -12,7 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     Kind,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll, retry_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     is_clone,
     manager_addrs,
@@ -185,15 +187,9 @@ class LocalNode(Declaration):
     def _request_join(self, remote, token):
         """Join through one manager. Retries during an election, which the previous manager's join may cause."""
         request = {**self.addresses(), "RemoteAddrs": [remote], "JoinToken": token}
-        for _waited in poll(self.params["wait_timeout"], 0.5):
-            try:
-                return self.client.post("/swarm/join", request)
-            except ApiError as error:
-                # Do not retry a 503: the request timed out, but the join continues.
-                if not error.transient or error.status != 500:
-                    raise
-                refusal = error
-        raise refusal
+        join = partial(self.client.post, "/swarm/join", request)
+        # Do not retry a 503: the request timed out, but the join continues.
+        retry_request(join, lambda error: error.transient and error.status == 500, self.params["wait_timeout"], 0.5)
 
     def leave(self, force):
         """Leave the cluster, if the host is in one."""

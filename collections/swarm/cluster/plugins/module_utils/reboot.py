@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 
 FINISH = 3  # the most seconds for which new connections to the floating address wait for the open ones
 _ESTABLISHED, _SYN_RECEIVED = "01", "03"  # in /proc/net/tcp
@@ -49,8 +49,9 @@ def release_address(address: str, run: Run) -> None:
     Their clients repeat the first packet, and reach the new holder.
     """
     with _holding_back(address, run):
-        with contextlib.suppress(TimedOut):  # a client may keep its connection for ever
-            until(lambda: (not has_connections(Path("/proc/net/tcp").read_text(), address), None), FINISH, 0.05)
+        for _waited in poll(FINISH, 0.05):  # a client may keep its connection for ever
+            if not has_connections(Path("/proc/net/tcp").read_text(), address):
+                break
         _must(run, ["systemctl", "restart", "swarm-address"])  # keepalived gives it up, and returns as a standby
 
 

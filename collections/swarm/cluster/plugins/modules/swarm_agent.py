@@ -237,7 +237,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import com
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 
 STATE_DIR = "/var/lib/swarm-agent"
 
@@ -308,13 +308,14 @@ def wait_for_return(module, client, before):
     """Wait until the host is back in its cluster. The module fails on timeout."""
     if before == INACTIVE:
         return
-    try:
-        until(lambda: check_recovery(client, before), module.params["wait_timeout"])
-    except TimedOut as error:
-        module.fail_json(
-            msg=f"The agent restarted, but this host is not back in its cluster within {module.params['wait_timeout']} "
-            f"seconds: {error.last}. Check the agent's log: journalctl -u {SERVICE}"
-        )
+    for _waited in poll(module.params["wait_timeout"]):
+        is_back, problem = check_recovery(client, before)
+        if is_back:
+            return
+    module.fail_json(
+        msg=f"The agent restarted, but this host is not back in its cluster within {module.params['wait_timeout']} "
+        f"seconds: {problem}. Check the agent's log: journalctl -u {SERVICE}"
+    )
 
 
 def setting(module, name, default):

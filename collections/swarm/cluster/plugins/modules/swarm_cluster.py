@@ -376,7 +376,6 @@ actions:
   sample: [created a cluster at 10.77.0.11]
 """
 
-import contextlib
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
@@ -384,7 +383,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_a
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import encryption
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan, read
@@ -522,8 +521,9 @@ class Cluster(LocalNode):
         elif not report:
             raise ClientError(refusal)
         elif refusal:
-            with contextlib.suppress(TimedOut):  # the cluster then refuses the change itself
-                until(lambda: (not self.client.get(encryption.PATH)["Refusal"], ""), min(NOTICE, self.wait_timeout))
+            for _waited in poll(min(NOTICE, self.wait_timeout)):  # afterwards, the cluster refuses the change itself
+                if not self.client.get(encryption.PATH)["Refusal"]:
+                    break
 
     def _confirm_encryption(self):
         """Wait until the hosts do what the option says, and warn about clear text on public addresses."""

@@ -97,7 +97,7 @@ problems:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.readiness import check_health
 
 
@@ -117,14 +117,12 @@ def main():
         supports_check_mode=True,
     )
     client = Client(module.params["socket"], module.params["timeout"])
-    timeout = 0 if module.check_mode else module.params["wait_timeout"]
-    try:
-        count, _none = until(lambda: check_health(client, module.params), timeout)
-    except TimedOut as error:
-        count, found = error.last
-        if not module.check_mode:
-            module.fail_json(msg=f"the cluster is not healthy after {timeout} s: {'; '.join(found)}", problems=found)
-    module.exit_json(changed=False, nodes=count)
+    timeout = module.params["wait_timeout"]
+    for _waited in poll(timeout):
+        count, found = check_health(client, module.params)
+        if not found or module.check_mode:
+            module.exit_json(changed=False, nodes=count)
+    module.fail_json(msg=f"the cluster is not healthy after {timeout} s: {'; '.join(found)}", problems=found)
 
 
 if __name__ == "__main__":

@@ -101,7 +101,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import autolock, reb
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import make_too_old_error
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
@@ -120,23 +120,22 @@ def rejoin(client: Client, params: dict[str, Any]) -> None:
     if reboot.this_boot() == params["boot"]:
         raise ClientError("the host has not rebooted; see `journalctl -b` there")
 
-    def ask() -> tuple[bool, str]:
+    for _waited in poll(params["wait_timeout"], 0.5):
         try:
             swarm = read_membership(client)
         except ClientError as error:
-            return False, str(error)
+            problem = str(error)
+            continue
         state = swarm["LocalNodeState"]
+        if state == "active":
+            return
         if state == "locked":
             autolock.unlock(client, params["unlock_key"])
-        return state == "active", f"it is {state} {swarm.get('Error') or ''}".strip()
-
-    try:
-        until(ask, params["wait_timeout"], 0.5)
-    except TimedOut as error:
-        raise ClientError(
-            f"the host has rebooted, but is not in the cluster after {params['wait_timeout']} s: {error.last}. "
-            "See `journalctl -b -u swarm-agent -u docker` there."
-        ) from None
+        problem = f"it is {state} {swarm.get('Error') or ''}".strip()
+    raise ClientError(
+        f"the host has rebooted, but is not in the cluster after {params['wait_timeout']} s: {problem}. "
+        "See `journalctl -b -u swarm-agent -u docker` there."
+    )
 
 
 def identify(client: Client) -> dict[str, str]:

@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from .errors import ApiError, NoAnswer, Unreachable, parse_refusal
-from .polling import poll
+from .polling import retry_request
 
 SOCKET = "/run/swarm-agent/docker.sock"
 RETRY_SECONDS = 15  # seconds to retry a GET during an election
@@ -71,14 +71,7 @@ class Client:
 
     def get(self, path, **query):
         """Send a GET request and return the decoded response. Retries during an election."""
-        for _waited in poll(self.retry_seconds):
-            try:
-                return self.call("GET", path, query)
-            except ApiError as error:
-                if not error.transient:
-                    raise
-                refusal = error
-        raise refusal
+        return retry_request(lambda: self.call("GET", path, query), lambda error: error.transient, self.retry_seconds)
 
     def find(self, path: str, **query: object) -> Any:
         """Like `get`, but return None if the object does not exist, or if the agent is too old for the route."""

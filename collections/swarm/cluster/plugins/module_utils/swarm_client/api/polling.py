@@ -7,21 +7,13 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from .errors import ClientError
+from .errors import ApiError, ClientError
 
 FOREVER = math.inf
 PATIENCE = 60.0  # seconds without an answer that a wait tolerates, as during an election
 Answer = TypeVar("Answer")
 Tell = Callable[[str], object]
 """Receives the progress of an operation, one line at a time."""
-
-
-class TimedOut(Exception):
-    """The wait timed out. `last` is the last observation."""
-
-    def __init__(self, last):
-        super().__init__(str(last))
-        self.last = last
 
 
 def ignore(_line: str) -> None:
@@ -37,13 +29,18 @@ def poll(timeout: float, every: float = 0.2) -> Iterator[float]:
         yield time.monotonic() - begun
 
 
-def until(ask, timeout, every=0.2):
-    """Poll `ask`, which returns (done, observation), until done. Returns the observation or raises TimedOut."""
+def retry_request(
+    request: Callable[[], Answer], is_passing: Callable[[ApiError], bool], timeout: float, every: float = 0.2
+) -> Answer:
+    """Repeat a request while the server refuses it for a passing reason. At the timeout, raise the last refusal."""
     for _waited in poll(timeout, every):
-        done, seen = ask()
-        if done:
-            return seen
-    raise TimedOut(seen)
+        try:
+            return request()
+        except ApiError as error:
+            if not is_passing(error):
+                raise
+            refusal = error
+    raise refusal
 
 
 def read_patiently(read: Callable[[], Answer], remedy: str) -> Answer:

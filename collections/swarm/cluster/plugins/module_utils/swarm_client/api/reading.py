@@ -4,7 +4,7 @@ have created. Reads then return an empty value instead of failing."""
 from __future__ import annotations
 
 from .errors import ApiError, ClientError, Unreachable
-from .polling import TimedOut, until
+from .polling import poll
 
 ATTEMPTS = 10
 
@@ -33,8 +33,9 @@ class Access:
 
     def wait_until(self, ask, subject):
         """Poll until `ask` returns (True, observation). On timeout, the error includes the last observation."""
-        try:
-            return until(ask, self.wait_timeout)
-        except TimedOut as error:
-            last = error.last if isinstance(error.last, str) else "; ".join(map(str, error.last)) or "nothing"
-            raise ClientError(f"{subject} after {self.wait_timeout} s; last seen: {last}") from None
+        for _waited in poll(self.wait_timeout):
+            done, seen = ask()
+            if done:
+                return seen
+        last = seen if isinstance(seen, str) else "; ".join(map(str, seen)) or "nothing"
+        raise ClientError(f"{subject} after {self.wait_timeout} s; last seen: {last}")

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator
+from functools import partial
 
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.polling import poll
+from ..api.polling import poll, retry_request
 from ..deploy.data.anonymous_volumes import list_anonymous_folders
-from ..resources.cluster import find_node, node_summary
+from ..resources.cluster import find_node, node_summary, update_spec
 from ..resources.health import problems, short_by_drains
 from ..resources.patch import labels_of
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
@@ -188,16 +189,11 @@ class Absence:
 
     def _update_node(self, change: Callable[[Json], Json]) -> None:
         """Change the node's spec. Retry after a conflict and during a leader election."""
-        for _waited in poll(SETTLE, POLL):
-            try:
-                node = self._client.get(f"/nodes/{self._id}")
-                self._client.post(f"/nodes/{self._id}/update", change(node["Spec"]), version=node["Version"]["Index"])
-                return
-            except ApiError as error:
-                if not (error.conflict or error.transient):
-                    raise
-                refusal = error
-        raise ClientError(f"cannot change the node {self.host}: {refusal}")
+        update = partial(update_spec, self._client, f"/nodes/{self._id}", change)
+        try:
+            retry_request(update, lambda error: error.conflict or error.transient, SETTLE, POLL)
+        except ApiError as refusal:
+            raise ClientError(f"cannot change the node {self.host}: {refusal}") from None
 
     def _wait_until_clear(self, look: Callable[[], list[str]], subject: str, advice: str, timeout: int) -> None:
         """Wait until `look` finds nothing. A failed request counts as a finding, because the leader may change."""

@@ -15,8 +15,8 @@ from ..resources.routes import describe_router_problem, find_floating_problems, 
 from ..resources.volumes import list_managed_volumes
 
 
-def check_health(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple[int, list[str]]]:
-    """Check once and return (healthy, (node count, problems)). A failed request counts as a problem.
+def check_health(client: Client, params: Mapping[str, Any]) -> tuple[int, list[str]]:
+    """Check once and return the node count and the problems. A failed request counts as a problem.
 
     `params` are the options of swarm_ready.
     """
@@ -28,12 +28,12 @@ def check_health(client: Client, params: Mapping[str, Any]) -> tuple[bool, tuple
         floating = find_floating_problems(client, params.get("floating_addresses") or [])
         completed = list_completed_services(client, services)
     except ClientError as error:
-        return False, (0, [str(error)])
+        return 0, [str(error)]
     ignored = [*params.get("ignore_services", ()), *completed, *short_by_drains(nodes, services, volumes)]
     found = problems(nodes, services, params["nodes"], ignored, params.get("managers", True)) + floating
     chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
     found += filter(None, map(describe_router_problem, chosen))
-    return not found, (len(nodes), found)
+    return len(nodes), found
 
 
 def list_completed_services(client: Client, services: list[Json]) -> list[str]:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.polling import FOREVER, PATIENCE, Tell, ignore, poll, read_patiently
+from ..api.polling import FOREVER, PATIENCE, Tell, ignore, poll, read_patiently, retry_request
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age
 from . import volumes
@@ -80,14 +81,8 @@ def adopt_volume(
 
 def adopt_copy(client: Client, name: str, node: str, copy: str, generation: int | None = None) -> Volume:
     """Adopt a node's new copy, or with "" its engine's volume. The leader knows it after the node's next report."""
-    for _waited in poll(PATIENCE):
-        try:
-            return adopt_volume(client, name, node, copy=copy, force=True, generation=generation)
-        except ClientError as error:
-            if error.status != 404:
-                raise
-            refusal = error
-    raise refusal
+    adopt = partial(adopt_volume, client, name, node, copy=copy, force=True, generation=generation)
+    return retry_request(adopt, lambda error: error.status == 404, PATIENCE)
 
 
 def start_move(client: Client, name: str, node: str) -> Volume:

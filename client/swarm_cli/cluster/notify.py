@@ -19,7 +19,7 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.cluster import read_labels, set_labels
-from swarm_client.resources.volumes import read_feature_level
+from swarm_client.resources.volumes import require_release
 
 PATH = "/swarm-agent/v1/notifications"
 _OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
@@ -54,8 +54,7 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
     except ValueError as error:
         raise ClientError(f"{file}: {error}") from None
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
-    if read_feature_level(client) < V0_6:  # an older leader would store and ignore them
-        raise ClientError(f"notifications need feature level {V0_6}", remedy="upgrade all hosts")
+    require_release(client, V0_6, "sending notifications")  # an older leader would store and ignore them
     if read_labels(client).get(SECRET):
         ask_on_terminal("Replace all present addresses? They cannot be read back.", yes)
     secret = f"notify-{secrets.token_hex(6)}"

@@ -27,7 +27,7 @@ from swarm_client.api.client import PIECE, Client, join_path
 from swarm_client.api.errors import ClientError, NoAnswer
 from swarm_client.resources import backup_lists, volume_changes
 from swarm_client.resources.backup_jobs import Jobs
-from swarm_client.resources.volumes import PATH, make_volume_path
+from swarm_client.resources.volumes import PATH, make_volume_path, require_release
 from swarm_client.rules import backup_choice
 from swarm_client.rules.words import format_size
 
@@ -72,13 +72,6 @@ def add_commands(actions: Commands) -> None:
     parser.add_argument("snapshot", metavar="BACKUP", nargs="?", default="", help=backup_choice.HELP)
 
 
-def _require_level(client: Client) -> None:
-    if (level := client.get("/swarm-agent/v1/level").get("Cluster", 0)) < V0_6:
-        raise ClientError(
-            f"this command needs feature level {V0_6}, but the cluster has level {level}", remedy="upgrade all hosts"
-        )
-
-
 def _archive(node_id: str, name: str) -> str:
     return f"/swarm-agent/v1/nodes/{node_id}/archives/{name}"
 
@@ -113,7 +106,7 @@ def import_(
         raise ClientError(f"{name!r} is not a volume name; the volume comes first, and then the folder")
     if source != local_archives.PIPE and not os.path.exists(source):
         raise ClientError(f"{source} does not exist")
-    _require_level(client)
+    require_release(client, V0_6, "this command")
     volumes = msgspec.convert(client.get(PATH), list[VolumeInfo])
     volume = next((it for it in volumes if it.name == name), VolumeInfo(name=name))
     host = _host_for(client, volume, volumes, node)
@@ -227,7 +220,7 @@ def export(client: Client, name: str, target: str, max_pause: str) -> None:
     If tasks write to it, its host needs room for a copy, and the tasks pause briefly, as for a backup.
     """
     local_archives.check_target(target)
-    _require_level(client)
+    require_release(client, V0_6, "this command")
     local_archives.write(target, _download(client, name, max_pause=max_pause))
     if target != local_archives.PIPE:
         is_yours = local_archives.is_folder(target) and os.geteuid()
@@ -243,7 +236,7 @@ def dump(client: Client, name: str, snapshot: str) -> None:
     swarm volume dump shop_db | swarm exec db psql -U postgres
     """
     local_archives.check_target(local_archives.PIPE)
-    _require_level(client)
+    require_release(client, V0_6, "this command")
     temporary = f"{name[:200]}-dump-{secrets.token_hex(3)}"
     jobs = Jobs(client, tell=_aside().print)
     jobs.refresh_backups(name)

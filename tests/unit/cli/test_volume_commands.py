@@ -128,7 +128,7 @@ def test_adopt_outlasts_a_passing_problem_but_not_a_lasting_one(monkeypatch):
 
 
 def test_an_import_that_breaks_the_service_names_the_way_back(monkeypatch, tmp_path):
-    monkeypatch.setattr(transfer, "_require_level", lambda client: None)
+    monkeypatch.setattr(transfer, "require_release", lambda *_needs: None)
     monkeypatch.setattr(Client, "upload", lambda *_, **__: {"Copy": "new"})
     before = replace(READY, node_id="n", copies=[CopyInfo("n", "host1", "older")])
     after = replace(before, copies=[*before.copies, CopyInfo("n", "host1", "former")])

@@ -13,7 +13,12 @@ from ..api.errors import ClientError
 from ..api.polling import Tell
 from ..resources import backup_lists, volume_changes
 from ..resources.backup_jobs import Backup, Jobs
-from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, read_feature_level
+from ..resources.volumes import (
+    list_managed_volumes,
+    make_volume_path,
+    read_backups,
+    require_release,
+)
 from ..rules.backup_frames import FrameKind, clean_path
 from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
@@ -59,11 +64,7 @@ class Reading:
 
 def require_level(client: Client) -> None:
     """Refuse a cluster whose hosts cannot read from a backup."""
-    if (level := read_feature_level(client)) < LEVEL:
-        raise ClientError(
-            f"reading from a backup needs feature level {LEVEL}, but the cluster has level {level}",
-            remedy="upgrade all hosts, or restore the whole backup into a new volume",
-        )
+    require_release(client, LEVEL, "reading from a backup", "restore the whole backup into a new volume")
 
 
 def read_path(path: str) -> str:

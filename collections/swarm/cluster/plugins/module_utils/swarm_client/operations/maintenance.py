@@ -9,8 +9,7 @@ from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
 from ..resources.routes import read_routes
-from ..resources.volumes import read_feature_level
-from ..rules.remedies import Action
+from ..resources.volumes import read_feature_level, require_release
 
 PATH = "/swarm-agent/v1/maintenance"
 LEVEL = 6
@@ -38,8 +37,7 @@ def build_settings(allow: Sequence[str], retry_after: int, page: str) -> Json:
 
 def start_maintenance(client: Client, stack: str, settings: Json, user: str, dry_run: bool = False) -> Json:
     """Store the settings in place of earlier ones, and return the new state."""
-    if read_feature_level(client) < LEVEL:
-        raise ClientError(f"maintenance mode needs release 0.8 on all hosts; upgrade them with {Action.UPGRADE()}")
+    require_release(client, LEVEL, "maintenance mode")
     return dict(client.post(join_path(PATH, stack), {"Settings": settings, "User": user, "DryRun": dry_run}))
 
 

@@ -6,9 +6,8 @@ from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
-from ..rules.remedies import Action
 from .patch import read
-from .volumes import read_feature_level
+from .volumes import require_release
 
 LEVEL = 6
 SUCCEEDED = "succeeded"
@@ -24,10 +23,7 @@ def is_job(service: Json) -> bool:
 
 def require_level(client: Client) -> None:
     """Refuse a cluster that records no runs."""
-    if read_feature_level(client) < LEVEL:
-        raise ClientError(
-            "listing and starting job runs needs release 0.8 on all hosts", remedy=f"upgrade with {Action.UPGRADE()}"
-        )
+    require_release(client, LEVEL, "listing and starting job runs")
 
 
 def read_runs(client: Client, name: str) -> Json:

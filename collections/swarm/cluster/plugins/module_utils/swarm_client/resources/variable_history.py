@@ -11,9 +11,8 @@ from dataclasses import dataclass, field, replace
 from ..api.answers import Json, parse_answer
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
-from ..rules.remedies import Action
 from .stack_variables import PATH, Changes, Stored, Variables, plan_changes
-from .volumes import read_feature_level
+from .volumes import require_release
 
 LEVEL = 6
 _PURGED_AT_ONCE = 50  # variables; their records fit into one entry of the cluster's log
@@ -48,8 +47,7 @@ class Record:
 
 def read_history(client: Client, stack: str, with_values: bool = False) -> list[Record]:
     """Return a stack's records, oldest first."""
-    if read_feature_level(client) < LEVEL:
-        raise ClientError(f"the history of variables needs release 0.8 on all hosts; run {Action.UPGRADE()}")
+    require_release(client, LEVEL, "the history of variables")
     path = join_path(PATH, stack) + ("/history/values" if with_values else "/history")
     return [parse_answer(Record, entry) for entry in client.get(path)]
 

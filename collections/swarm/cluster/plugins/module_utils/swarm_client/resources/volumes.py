@@ -5,12 +5,14 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..rules.remedies import Action
 
 LABEL = "swarm.volumes"
 """On a service, it makes volumes managed. On the cluster, it sets the default. On a node, it permits the removal."""
 MANAGED, SHARED, LOCAL, ABANDON = "managed", "shared", "local", "abandon"
 PATH = "/swarm-agent/v1/volumes"
 LEVEL = 3
+_RELEASES = {4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9"}  # the first of each feature level
 PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
 
@@ -22,19 +24,22 @@ def make_volume_path(name: str, action: str = "") -> str:
     return f"{PATH}/{name}/{action}".removesuffix("/")
 
 
-def _read_list(client: Client, path: str, **query: str) -> list[Json]:
-    return list(client.find(path, **query) or ())  # an agent of an earlier release has no volumes
-
-
 def read_feature_level(client: Client) -> int:
     """Return the cluster's feature level; 0 if its agents know of none."""
     found = client.find("/swarm-agent/v1/level")
     return int(found["Cluster"]) if found else 0
 
 
+def require_release(client: Client, level: int, subject: str, alternative: str = "") -> None:
+    """Raise ClientError if the cluster's feature level is too low for `subject`."""
+    if read_feature_level(client) < level:
+        remedy = f"upgrade them with {Action.UPGRADE()}" + (f"; or {alternative}" if alternative else "")
+        raise ClientError(f"{subject} needs release {_RELEASES[level]} on all hosts", remedy=remedy)
+
+
 def list_managed_volumes(client: Client) -> list[Json]:
     """Return all managed volumes, as the API returns them."""
-    return _read_list(client, PATH)
+    return list(client.find(PATH) or ())  # an agent of an earlier release has no volumes
 
 
 def read_backups(client: Client, name: str, **query: object) -> Json:
@@ -49,7 +54,7 @@ def list_owned_volumes(client: Client, node_id: str) -> list[Json]:
 
 def list_drain_warnings(client: Client, node_id: str) -> list[str]:
     """Return one warning for each volume that is not managed and that a drain of the node would leave behind."""
-    return [entry["Text"] for entry in _read_list(client, "/swarm-agent/v1/volume-warnings", node=node_id)]
+    return [entry["Text"] for entry in client.find("/swarm-agent/v1/volume-warnings", node=node_id) or ()]
 
 
 def is_leaving(volume: Json) -> bool:

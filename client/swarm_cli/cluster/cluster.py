@@ -14,7 +14,7 @@ from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, read_problems
-from swarm_client.resources.cluster import count_running_tasks, read_membership, set_labels
+from swarm_client.resources.cluster import count_running_tasks, node_summary, read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
 from swarm_client.rules.words import format_count
 
@@ -124,19 +124,12 @@ def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None
 def nodes_table(client: Client) -> TextTable:
     """All nodes, managers first."""
     table = TextTable("NODE", "ADDRESS", "STATE", "AVAILABILITY", "MANAGER", "AGENT", "LEVEL")
-    for node in sorted(client.get("/nodes"), key=lambda node: ("ManagerStatus" not in node, _hostname(node))):
-        manager = node.get("ManagerStatus", {})
-        role = "leader" if manager.get("Leader") else manager.get("Reachability", "")
-        status, spec = node["Status"], node["Spec"]
-        about = node["Description"].get("Agent") or {}
+    nodes = map(node_summary, client.get("/nodes"))
+    for node in sorted(nodes, key=lambda node: (not node["reachability"], node["hostname"])):
+        role = "leader" if node["leader"] else node["reachability"]
+        level = node["feature_level"] or ""
         table.add_row(
-            _hostname(node),
-            status.get("Addr", ""),
-            status["State"],
-            spec.get("Availability", ""),
-            role,
-            about.get("Version", ""),
-            str(about.get("FeatureLevel", "")),
+            node["hostname"], node["address"], node["state"], node["availability"], role, node["agent"], level
         )
     return table
 
@@ -163,10 +156,6 @@ def short_image(image: str) -> str:
     if digest and ":" in name.rpartition("/")[2]:
         return name
     return re.sub(r"(?<=:)([0-9a-f]{12})[0-9a-f]{52,}$", r"\1", image)
-
-
-def _hostname(node: dict[str, dict[str, str]]) -> str:
-    return node["Description"].get("Hostname", "")
 
 
 def explain(client: Client, console: Console, term: str, kind: str, json: bool, lose: list[str] | None = None) -> None:

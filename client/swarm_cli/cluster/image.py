@@ -26,6 +26,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import FOREVER
 from swarm_client.resources import image_copies
 from swarm_client.resources.cluster import set_labels
+from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules.words import format_count, format_size
 
 ID = 12  # characters of an image's id that are shown
@@ -66,7 +67,7 @@ def ls(client: Client, console: Console, image: str, as_json: bool) -> None:
 def copies(client: Client, console: Console, as_json: bool, without: str, wait: int) -> None:
     """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare
     copy of each image outside Docker Engine, where a prune cannot delete it."""
-    if (client.optional("/swarm-agent/v1/level") or {}).get("Cluster", 0) < V0_6:
+    if read_feature_level(client) < V0_6:
         console.print(
             "[]" if as_json else "The cluster keeps no spare copies of images until all its hosts are upgraded."
         )

@@ -28,6 +28,7 @@ from swarm_cli.verbs import Commands, add_group, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
+from swarm_client.resources.cluster import read_labels, set_labels
 
 from .console import console_for
 
@@ -138,20 +139,18 @@ def ca(client: Client, console: Console) -> None:
 
 def set_(client: Client, console: Console, changes: list[str]) -> None:
     """Show the routers' settings, after applying the given changes. The settings are stored as cluster labels."""
-    swarm = client.get("/swarm")
-    labels = dict(swarm["Spec"].get("Labels") or {})
-    for label, value in map(_change, changes):
-        if value:
-            labels[label] = value
-        elif labels.pop(label, None) is None and label not in router_settings.CLUSTER_LABELS:
+    before, wanted = read_labels(client), dict(map(_change, changes))
+    for label, value in wanted.items():
+        if not value and label not in before and label not in router_settings.CLUSTER_LABELS:
             raise ClientError(
                 f"there is no setting {label.removeprefix(http_labels.PREFIX)}", remedy="see: swarm route set"
             )
-    if changes:
-        client.post("/swarm/update", {**swarm["Spec"], "Labels": labels}, version=swarm["Version"]["Index"])
-        for label, earlier in (swarm["Spec"].get("Labels") or {}).items():
-            if labels.get(label) != earlier:
-                console_for(sys.stderr).print(f"{label.removeprefix(http_labels.PREFIX)} was {earlier!r}")
+    if wanted:
+        set_labels(client, wanted)
+    for label, earlier in before.items():
+        if wanted.get(label, earlier) != earlier:
+            console_for(sys.stderr).print(f"{label.removeprefix(http_labels.PREFIX)} was {earlier!r}")
+    labels = read_labels(client)
     table = TextTable("SETTING", "VALUE")
     for label, (field, _) in router_settings.CLUSTER_LABELS.items():
         table.add_row(

@@ -26,6 +26,8 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.resources.blobs import users_of
+from swarm_client.resources.cluster import read_labels
 from swarm_client.resources.volumes import list_managed_volumes
 
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
@@ -105,34 +107,29 @@ def ls(client: Client, console: Console, as_json: bool) -> None:
 
 
 def _rows(client: Client) -> list[Json]:
-    services, cluster = client.get("/services"), client.get("/swarm")["Spec"]
+    services, settings = client.get("/services"), read_labels(client)
     volumes = list_managed_volumes(client)
     rows = []
     for secret in sorted(client.get("/secrets"), key=lambda it: it["Spec"]["Name"]):
         name = secret["Spec"]["Name"]
-        users = sorted(it["Spec"]["Name"] for it in services if _mounts(it["Spec"], name) or _naming(it["Spec"], name))
+        users = users_of("secret", secret, services)
         rows.append(
             {
                 "ID": secret["ID"],
                 "Name": name,
                 "Stack": _stack_of(secret),
                 "CreatedAt": secret["CreatedAt"],
-                "UsedBy": users + _naming(cluster, name),
+                "UsedBy": users + _naming(settings, name),
                 "Opens": [volume["Name"] for volume in volumes if name in volume.get("BackupPasswords", ())],
             }
         )
     return rows
 
 
-def _mounts(spec: Json, name: str) -> bool:
-    container = spec["TaskTemplate"].get("ContainerSpec") or {}
-    return any(entry["SecretName"] == name for entry in container.get("Secrets") or ())
-
-
-def _naming(spec: Json, name: str) -> list[str]:
+def _naming(labels: dict[str, str], name: str) -> list[str]:
     """The labels that name a secret."""
     found = []
-    for label, text in (spec.get("Labels") or {}).items():
+    for label, text in labels.items():
         if label.startswith("swarm.") and label.endswith(_NAMING) and name in map(str.strip, text.split(",")):
             found.append(label)
     return found

@@ -27,7 +27,8 @@ from swarm_client.api.client import PIECE, Client, join_path
 from swarm_client.api.errors import ClientError, NoAnswer
 from swarm_client.resources import backup_lists, volume_changes
 from swarm_client.resources.backup_jobs import Jobs
-from swarm_client.resources.volumes import PATH, make_volume_path, require_release
+from swarm_client.resources.cluster import read_membership
+from swarm_client.resources.volumes import list_managed_volumes, make_volume_path, read_backups, require_release
 from swarm_client.rules import backup_choice
 from swarm_client.rules.words import format_size
 
@@ -107,7 +108,7 @@ def import_(
     if source != local_archives.PIPE and not os.path.exists(source):
         raise ClientError(f"{source} does not exist")
     require_release(client, V0_6, "this command")
-    volumes = msgspec.convert(client.get(PATH), list[VolumeInfo])
+    volumes = msgspec.convert(list_managed_volumes(client), list[VolumeInfo])
     volume = next((it for it in volumes if it.name == name), VolumeInfo(name=name))
     host = _host_for(client, volume, volumes, node)
     console.print(_intent(client, volume, volumes, host["Description"]["Hostname"]))
@@ -170,7 +171,7 @@ def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], ter
         return chosen
     # A task needs all its volumes on one host.
     near = Counter(it.node_id for it in volumes if _stack_of(it.name) == _stack_of(volume.name))
-    own = client.get("/info")["Swarm"]["NodeID"]
+    own = read_membership(client)["NodeID"]
     usable = [
         it for it in client.get("/nodes") if (it["Status"]["State"], it["Spec"]["Availability"]) == ("ready", "active")
     ]
@@ -254,7 +255,7 @@ def dump(client: Client, name: str, snapshot: str) -> None:
                 local_archives.write(local_archives.PIPE, iter(partial(file.read, PIECE), b""))
     finally:
         with contextlib.suppress(ClientError):
-            if (client.get(make_volume_path(name, "backups")).get("Job") or {}).get("To") == temporary:
+            if (read_backups(client, name).get("Job") or {}).get("To") == temporary:
                 client.delete(make_volume_path(name, "backups"))
         with contextlib.suppress(ClientError):  # it may not exist yet
             client.delete(make_volume_path(temporary))

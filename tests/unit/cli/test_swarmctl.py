@@ -15,6 +15,7 @@ from swarm_cli.cluster.cluster import short_image
 from swarm_cli.swarmctl import build_parser, main
 
 NODE = {
+    "ID": "n1",
     "Description": {"Hostname": "host1"},
     "Status": {"Addr": "10.0.0.1", "State": "ready"},
     "Spec": {"Availability": "drain"},

@@ -135,3 +135,15 @@ def test_an_import_that_breaks_the_service_names_the_way_back(monkeypatch, tmp_p
     host = {"ID": "n", "Description": {"Hostname": "host1"}}
     with pytest.raises(ClientError, match=r"exit 1.*swarm volume adopt db host1 --copy former --force"):
         run(f"import db {tmp_path} --yes", [before], host, after, after, waits("failed", "exit 1"), after)
+
+
+@pytest.mark.parametrize("line", ["import db .", "export db db.tar", "dump db"])
+def test_an_older_cluster_is_refused_with_the_release_that_it_needs(line):
+    with pytest.raises(ClientError, match=r"release 0\.6 .*`swarm upgrade`"):
+        run(line, {"Cluster": 3})
+
+
+def test_a_first_volume_is_imported_on_the_manager_that_answers():
+    nodes = [{"ID": name, "Status": {"State": "ready"}, "Spec": {"Availability": "active"}} for name in "abc"]
+    agent = Script([{"Swarm": {"NodeID": "b"}}, nodes])
+    assert transfer._host_for(agent, VolumeInfo(name="db"), [], "")["ID"] == "b"

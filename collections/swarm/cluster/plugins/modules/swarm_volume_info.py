@@ -85,27 +85,24 @@ volumes:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
 
 
-def gather(reader: Declaration) -> list[Json]:
+def gather(client: Client, names: list[str] | None, node: str | None) -> list[Json]:
     """Read the chosen volumes. Raises ClientError."""
-    names, node = reader.params["name"], reader.params["node"]
-    nodes = reader.ask("/nodes")
-    if nodes is None:  # check mode, before there is a cluster
-        return []
-    found = [it for it in volumes.list_managed_volumes(reader.client) if not names or it["Name"] in names]
+    nodes = client.get("/nodes")
+    found = [it for it in volumes.list_managed_volumes(client) if not names or it["Name"] in names]
     if node:
         owner = find_node(nodes, node)
         found = [it for it in found if node in (it["NodeID"], it["Hostname"])]  # a removed node keeps its volumes
         if owner is None and not found:
             raise ClientError(f"no node has the hostname or id {node}")
-    return [volumes.summarize_volume(reader.client, volume) for volume in sorted(found, key=lambda it: it["Name"])]
+    return [volumes.summarize_volume(client, volume) for volume in sorted(found, key=lambda it: it["Name"])]
 
 
 def main() -> None:
@@ -113,10 +110,9 @@ def main() -> None:
         argument_spec={**CONNECTION_SPEC, "name": {"type": "list", "elements": "str"}, "node": {"type": "str"}},
         supports_check_mode=True,
     )
-    try:
-        module.exit_json(changed=False, volumes=gather(Declaration(module)))
-    except ClientError as error:
-        module.fail_json(msg=str(error))
+    names, node = module.params["name"], module.params["node"]
+    found = read_or_fail(module, lambda client: gather(client, names, node), without_cluster=[])
+    module.exit_json(changed=False, volumes=found)
 
 
 if __name__ == "__main__":

@@ -70,9 +70,9 @@ class Output:
         for line in lines:
             self._print(self._out, line, _SIGNS.get(line[:1], ""))
 
-    def line(self, text: str, colour: str = "") -> None:
+    def line(self, text: str) -> None:
         """Print one line."""
-        self._print(self._out, text, colour)
+        self._print(self._out, text)
 
     def log(self, prefix: str, colour: str, text: str) -> None:
         """Print a line of a task behind its coloured name."""

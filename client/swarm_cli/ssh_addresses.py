@@ -16,15 +16,13 @@ def by_node(manager: Manager) -> dict[str, tuple[str, int]]:
     if the login fails, or goes through a proxy that others may not have."""
     found: dict[str, tuple[str, int]] = {}
     endpoints = [it for it in manager.target.endpoints if it.url.startswith("ssh://")]
-    with contextlib.closing(Silence([it for it in endpoints if it != manager.endpoint])) as silence:
-        for endpoint in endpoints:
-            if silence.find_reason(endpoint) or (address := resolve_ssh_address(endpoint)) is None:
-                continue
-            login = (
-                contextlib.nullcontext(manager)
-                if endpoint == manager.endpoint
-                else connect_manager(Target((endpoint,)))
-            )
-            with contextlib.suppress(ClientError), login as reached:
-                found[read_membership(reached.client)["NodeID"]] = address
+    silence = Silence([it for it in endpoints if it != manager.endpoint])
+    for endpoint in endpoints:
+        if silence.find_reason(endpoint) or (address := resolve_ssh_address(endpoint)) is None:
+            continue
+        login = (
+            contextlib.nullcontext(manager) if endpoint == manager.endpoint else connect_manager(Target((endpoint,)))
+        )
+        with contextlib.suppress(ClientError), login as reached:
+            found[read_membership(reached.client)["NodeID"]] = address
     return found

@@ -47,14 +47,10 @@ def init(
     All servers serve HTTP and HTTPS.
     --cluster names the new cluster. Without servers, the command applies your changes to the inventory.
     """
-    count = managers or (3 if len(addresses) >= 3 else 1)
-    typed = [replace(parse(text), is_manager=index < count) for index, text in enumerate(addresses)]
+    typed = read_servers(addresses, managers)
     cluster = _cluster_to_set_up(options, bool(typed))
-    exists = cluster.inventory.exists()
-    if not typed and (not exists or managers or no_router or inventory_only):
+    if not typed and (not cluster.inventory.exists() or managers or no_router or inventory_only):
         raise ClientError("name the servers, as in: swarm init root@192.0.2.11 root@192.0.2.12 root@192.0.2.13")
-    if managers and managers > len(typed):
-        raise ClientError(f"--managers {managers} needs at least {managers} servers")
     if encryption and inventory_only:
         raise ClientError("the inventory does not store --encryption; pass that option to the next `swarm init`")
     # Only this run gets the choice. In the inventory, it would undo a later `swarm encryption on`.
@@ -62,13 +58,7 @@ def init(
     if router_address is not None:
         check_router_address(router_address, no_router, cluster)
     with operate(cluster, output, "setting up the hosts") as operation:
-        if exists:
-            servers = same_servers(operation, typed, bool(managers), no_router)
-            if options.no_firewall:
-                refuse_opening(operation, servers)
-        else:
-            text = inventory.new(cluster.name, not no_router, router_address, not options.no_firewall)
-            servers, _named = enter(operation, text, typed)
+        servers = prepare_inventory(operation, typed, options)
         if inventory_only:
             output.line(f"Edit {cluster.inventory}, then run: swarm init --cluster {cluster.name}")
             return
@@ -116,6 +106,27 @@ def add(addresses: list[str], as_manager: bool, options: argparse.Namespace, out
         operation.remember(servers)
         show_nodes(nodes, output)
         output.warn(ask_routers(operation, added))
+
+
+def read_servers(addresses: list[str], managers: int | None) -> list[Server]:
+    """Return the servers of a new cluster, with their roles."""
+    if addresses and managers and managers > len(addresses):
+        raise ClientError(f"--managers {managers} needs at least {managers} servers")
+    count = managers or (3 if len(addresses) >= 3 else 1)
+    return [replace(parse(text), is_manager=index < count) for index, text in enumerate(addresses)]
+
+
+def prepare_inventory(operation: Operation, typed: list[Server], options: argparse.Namespace) -> list[Server]:
+    """Write a new cluster's inventory, or check that of an earlier run against the options. Returns its hosts."""
+    if operation.cluster.inventory.exists():
+        servers = same_servers(operation, typed, bool(options.managers), options.no_router)
+        if options.no_firewall:
+            refuse_opening(operation, servers)
+    else:
+        name, has_routers = operation.cluster.name, not options.no_router
+        text = inventory.new(name, has_routers, options.router_address, not options.no_firewall)
+        servers, _named = enter(operation, text, typed)
+    return servers
 
 
 def ask_routers(operation: Operation, servers: list[Server]) -> list[str]:

@@ -15,7 +15,7 @@ from .operation import locked, operate
 
 def use(name: str, output: Output) -> None:
     """Choose the cluster that commands act on, unless an option, a variable or a Docker context names another."""
-    clusters.find_cluster(clusters.load_cluster(name).name)
+    clusters.find_cluster(name)
     clusters.set_current_cluster(name)
     output.line(f"The current cluster is now {name}.")
     try:

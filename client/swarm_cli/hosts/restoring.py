@@ -13,7 +13,6 @@ import os
 import re
 import sys
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 
 from swarm_agent.model.backup.backup_keys import read_keys
@@ -27,11 +26,11 @@ from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.transport import clusters
 from swarm_client.transport.clusters import Cluster
 
-from . import inventory, joining, recovery_text, remembered
+from . import joining, recovery_text, remembered
 from .listing import show_nodes
 from .operation import Operation, operate
 from .report import Result
-from .server import Server, parse
+from .server import Server
 
 SECOND_NAME = "restored"
 """The cluster's name if this machine remembers other servers under the usual one. They may be alive."""
@@ -59,13 +58,14 @@ def restore(
     if backup and backup_lists.read_time(backup):
         output.aside(f"The state comes from its newest backup up to {backup}. Volumes get their newest backups.")
     keys, password = _read_keys(place, keys_file), _read_secret(password_file)
-    typed = _read_servers(addresses, options.managers)
+    typed = joining.read_servers(addresses, options.managers)
     cluster = _cluster_for(typed, options)
     if options.router_address is not None:
         joining.check_router_address(options.router_address, options.no_router, cluster)
     is_new = not cluster.inventory.exists()
     with operate(cluster, output, f"restoring from {place}") as operation, _secrets(keys, password) as variables:
-        servers = _enter(operation, typed, options)
+        servers = joining.prepare_inventory(operation, typed, options)
+        operation.log_in(servers)
         variables |= {
             "swarm_backup_repository": place,
             "swarm_backup_id": backup,
@@ -136,13 +136,6 @@ def _read_keys(place: str, path: str | None) -> bytes:
     return keys
 
 
-def _read_servers(addresses: list[str], managers: int | None) -> list[Server]:
-    if managers and managers > len(addresses):
-        raise ClientError(f"--managers {managers} needs at least {managers} servers")
-    count = managers or (3 if len(addresses) >= 3 else 1)
-    return [replace(parse(text), is_manager=index < count) for index, text in enumerate(addresses)]
-
-
 @contextlib.contextmanager
 def _secrets(keys: bytes, password: bytes) -> Iterator[Result]:
     """Yield the playbooks' variables for them. Ansible inherits the environment, which no other user can read."""
@@ -184,19 +177,6 @@ def _addresses_in(cluster: Cluster) -> set[str]:
         return set(_ADDRESS_LINE.findall(cluster.inventory.read_text(encoding="utf-8", errors="replace")))
     except OSError:
         return set()
-
-
-def _enter(operation: Operation, typed: list[Server], options: argparse.Namespace) -> list[Server]:
-    if operation.cluster.inventory.exists():
-        servers = joining.same_servers(operation, typed, bool(options.managers), options.no_router)
-        if options.no_firewall:
-            joining.refuse_opening(operation, servers)
-    else:
-        name, has_routers = operation.cluster.name, not options.no_router
-        text = inventory.new(name, has_routers, options.router_address, not options.no_firewall)
-        servers, _named = joining.enter(operation, text, typed)
-    operation.log_in(servers)
-    return servers
 
 
 def _write_variables(operation: Operation, variables: Result) -> None:

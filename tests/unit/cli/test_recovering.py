@@ -48,7 +48,7 @@ def test_a_port_that_does_not_answer_is_told_from_one_that_does(monkeypatch):
 def test_no_other_manager_is_probed_during_a_slow_login():
     with socket.create_server(("127.0.0.1", 0)) as other:
         found = silence.Silence([Endpoint(f"ssh://127.0.0.1:{other.getsockname()[1]}")])
+        assert found.find_reason(Endpoint("ssh://first")) == ""
         other.settimeout(1.5)
         with pytest.raises(TimeoutError):
             other.accept()
-        found.close()

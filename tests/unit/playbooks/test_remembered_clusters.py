@@ -66,10 +66,10 @@ def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> 
     Path("mine.ini").write_text("[managers]\none ansible_host=::1\n[workers]\ntwo\n")
     clusters.write_file(Path("group_vars/all.yml"), "admin: me\nansible_user: '{{ admin }}'\nansible_port: 1\n")
     swarm("cluster add old mine.ini")
-    assert clusters.find_cluster(None).managers == ("ssh://me@[::1]:1",)
+    assert clusters.find_cluster(clusters.read_current_name()).managers == ("ssh://me@[::1]:1",)
     assert re.search(r"cluster live.*`swarm cluster forget`", swarm("cluster add live mine.ini", 1))
     swarm("cluster forget old")
-    assert clusters.find_cluster(None) is None and clusters.list_names() == ["live"] and Path("mine.ini").exists()
+    assert not clusters.read_current_name() and clusters.list_names() == ["live"] and Path("mine.ini").exists()
     assert "one:" in Path(swarm("cluster forget live").partition("inventory is ")[2].strip()).read_text()
 
 
@@ -88,8 +88,8 @@ def test_an_existing_inventory_is_remembered_and_outlasts_that(swarm: Swarm) -> 
 )
 def test_a_refusal_names_its_cause_and_changes_nothing(swarm: Swarm, line: str, expected: str) -> None:
     before = clusters.load_cluster("live").inventory.read_text()
-    assert expected in swarm(line, 1)
-    assert clusters.find_cluster(None).inventory.read_text() == before and clusters.list_names() == ["live"]
+    assert expected in swarm(line, 1) and clusters.read_current_name() == "live"
+    assert clusters.find_cluster("live").inventory.read_text() == before and clusters.list_names() == ["live"]
 
 
 def test_a_mistake_in_the_inventory_is_located(swarm: Swarm) -> None:
@@ -102,3 +102,11 @@ def test_a_failed_init_can_be_repeated_without_routers(swarm: Swarm) -> None:
     clusters.write_file(failed.inventory, clusters.load_cluster("live").inventory.read_text())
     assert "cannot log in" in swarm("init --cluster failed 127.0.0.1:1 --no-router", 1)
     assert "swarm_router: false" in failed.inventory.read_text()
+
+
+def test_a_restore_checks_the_inventory_as_init_does(swarm: Swarm) -> None:
+    Path("password").write_text("hidden")
+    line = "restore /backups 127.0.0.1:1 --password-file password"
+    assert "--no-firewall has no effect" in swarm(f"{line} --no-firewall", 1)
+    assert "cannot log in" in swarm(line, 1)
+    assert "cannot log in" in swarm(f"{line} --cluster new", 1) and clusters.list_names() == ["live"]

@@ -38,12 +38,8 @@ def describe_placeholders(folder: str, paths: Sequence[str], start: str) -> Iter
 def _is_empty_submodule(folder: str, submodules_of: Callable[[str], set[str]]) -> bool:
     if set(os.listdir(folder)) - {".git"}:
         return False
-    real = above = os.path.realpath(folder)
-    while above != os.path.dirname(above):
-        above = os.path.dirname(above)
-        if real in submodules_of(above):
-            return True
-    return False
+    real = os.path.realpath(folder)
+    return any(real in submodules_of(str(above)) for above in Path(real).parents)
 
 
 def _list_submodules(folder: str) -> set[str]:

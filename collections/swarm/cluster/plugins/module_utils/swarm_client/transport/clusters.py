@@ -59,11 +59,8 @@ def read_current_name() -> str:
     return _read_file(find_config_folder() / "current").strip()
 
 
-def find_cluster(name: str | None) -> Cluster | None:
-    """Return the named cluster. Without a name, return the current one if there is one. Raises ClientError."""
-    name = name or read_current_name()
-    if not name:
-        return None
+def find_cluster(name: str) -> Cluster:
+    """Return the named cluster, which must be set up. Raises ClientError."""
     cluster = load_cluster(name)
     if cluster.managers:
         return cluster

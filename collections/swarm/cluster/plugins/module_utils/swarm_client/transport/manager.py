@@ -119,7 +119,6 @@ class Manager:
                     "\n".join([*self.skipped, *([] if knows_how else [HOW_WITH_KEY if KEY in os.environ else HOW])])
                 )
         finally:
-            silence.close()
             self._is_reaching = False
 
     def _check_leader(self) -> None:

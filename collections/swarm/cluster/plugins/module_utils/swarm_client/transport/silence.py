@@ -21,29 +21,22 @@ PATIENCE = 3.0  # seconds for a connection
 
 
 class Silence:
-    """Probes the endpoints in the background, starting at the first lookup. Call `close`."""
+    """Probes the endpoints in the background, starting at the first lookup of one of them."""
 
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
-        self._begin, self._is_closed = threading.Event(), False
         self._reasons: dict[Endpoint, str] = {}
         self._threads = {it: threading.Thread(target=self._probe_endpoint, args=(it,), daemon=True) for it in endpoints}
-        for thread in self._threads.values():
-            thread.start()
 
     def find_reason(self, endpoint: Endpoint) -> str:
         """Return why the endpoint does not answer; "" if it does, or if only ssh can find out."""
         if thread := self._threads.get(endpoint):
-            self._begin.set()
+            for unstarted in (it for it in self._threads.values() if it.ident is None):
+                unstarted.start()
             thread.join(2 * PATIENCE)
         return self._reasons.get(endpoint, "")
 
-    def close(self) -> None:
-        self._is_closed = True
-        self._begin.set()
-
     def _probe_endpoint(self, endpoint: Endpoint) -> None:
-        self._begin.wait()
-        address = None if self._is_closed else resolve_ssh_address(endpoint)
+        address = resolve_ssh_address(endpoint)
         if address is None:
             return
         try:

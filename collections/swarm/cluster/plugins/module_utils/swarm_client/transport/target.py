@@ -61,12 +61,7 @@ def find_target(host: str | None, context: str | None, name: str | None) -> Targ
         endpoint = find_endpoint(host, context)
         if host or context or variable or not clusters.read_current_name() or not _is_local_engine(endpoint):
             return Target((endpoint,))
-    cluster = clusters.find_cluster(name)
-    if cluster is None:
-        raise ClientError(
-            "no default cluster is set on this machine",
-            remedy="see `swarm cluster ls`, then add --cluster NAME or run `swarm cluster use NAME`",
-        )
+    cluster = clusters.find_cluster(name or clusters.read_current_name())
     return Target(tuple(map(Endpoint, cluster.managers)), cluster)
 
 

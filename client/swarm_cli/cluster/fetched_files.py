@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from swarm_client.api.client import PIECE
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 
 from . import local_archives
 from .local_archives import PIPE
@@ -44,10 +44,8 @@ def write_entry(target: str, entry: str, pieces: Iterator[bytes], *, as_archive:
     elif target == PIPE:
         _print_file(entry, pieces)
     else:
-        try:
+        with convert_error(OSError, f"cannot write {target}"):
             _unpack_entry(target, entry, pieces)
-        except OSError as error:
-            raise ClientError(f"cannot write {target}: {error.strerror}") from None
 
 
 def _print_file(entry: str, pieces: Iterator[bytes]) -> None:

@@ -15,7 +15,7 @@ from swarm_agent.identity.settings import SettingsError, load
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources.cluster import read_hostnames
 from swarm_client.rules.words import format_count
 
@@ -167,10 +167,8 @@ def dns(client: Client, console: Console, name: str, type: str) -> None:
 
     A host sees only the networks that its tasks use. For other networks, run the command on another host.
     """
-    try:
+    with convert_error(SettingsError):
         port = load().dns_port
-    except SettingsError as error:
-        raise ClientError(str(error)) from None
     if not port:
         raise ClientError(
             "cannot look up names on this host: dns_port is 0 in the agent's settings",

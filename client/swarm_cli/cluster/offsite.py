@@ -21,7 +21,7 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_stamp
@@ -73,10 +73,8 @@ def set_repository(
     key and the server's lines from ssh-keyscan.
 
     The command also tests whether the keys can destroy the backups. Run it again if their permissions change."""
-    try:
+    with convert_error(ValueError):
         read_address(repository)
-    except ValueError as error:
-        raise ClientError(str(error)) from None
     keys = _text_of(keys_file)
     before = offsite.read_status(client)
     if before.repository not in ("", repository):
@@ -117,15 +115,13 @@ def _text_of(name: str) -> str:
 
 def _write_password(path: Path) -> None:
     """It is on the disk before the cluster uses it, and it never reaches a terminal or a log."""
-    try:
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-            file.write(f"{secrets.token_hex(32)}\n")
-            file.flush()
-            os.fsync(file.fileno())
-    except OSError as error:
-        raise ClientError(
-            f"cannot write {path}: {error.strerror}", remedy="name another file with --password-file"
-        ) from None
+    with (
+        convert_error(OSError, f"cannot write {path}", remedy="name another file with --password-file"),
+        os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file,
+    ):
+        file.write(f"{secrets.token_hex(32)}\n")
+        file.flush()
+        os.fsync(file.fileno())
 
 
 def _print_what_to_keep(console: Console, found: offsite.Status, password_file: Path | None) -> None:

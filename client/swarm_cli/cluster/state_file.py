@@ -17,7 +17,7 @@ from swarm_cli.questions import add_yes, ask_to_overwrite
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_verb
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.rules.words import format_count
 
 VARIABLE = "SWARMCTL_PASSPHRASE"
@@ -129,10 +129,8 @@ def show(path: Path, head: ArchiveHead, saved: Store, console: Console) -> None:
 def secret_of(key_file: Path | None, *, confirm: bool = False) -> bytes:
     """The secret from the key file, the environment or the terminal. Raises ClientError."""
     if key_file is not None:
-        try:
+        with convert_error(OSError, str(key_file)):
             return key_file.read_bytes().strip()
-        except OSError as error:
-            raise ClientError(f"{key_file}: {error.strerror}") from None
     if VARIABLE in os.environ:
         return os.environ[VARIABLE].encode()
     try:

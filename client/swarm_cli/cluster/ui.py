@@ -16,7 +16,7 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client, join_path
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources.cluster import read_membership
 
 PORT = 7080
@@ -89,10 +89,8 @@ def worker_error(managers: list[str]) -> str:
 
 def create_token(client: Client, console: Console, name: str, role: str, expires: str) -> None:
     """Create a token. It is printed once, and the cluster stores only its hash."""
-    try:
+    with convert_error(ValueError, "--expires"):
         life = read_duration(expires)
-    except ValueError as error:
-        raise ClientError(f"--expires: {error}") from None
     text = secrets.token_urlsafe(24)
     digest = hashlib.sha256(text.encode()).hexdigest()
     expires_at = rfc3339(time.time_ns() + life) if life else ""

@@ -10,7 +10,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 
 from .server import Server
 
@@ -58,12 +58,10 @@ def trust(server: Server, key: NewKey) -> None:
     for file in filter(Path.is_file, files):
         if (done := _run("ssh-keygen", "-R", name, "-f", str(file))).returncode:
             raise ClientError(f"cannot remove the old host key of {name} from {file}: {done.stderr.strip()}")
-    try:
+    with convert_error(OSError, f"cannot write {files[0]}"):
         is_open_ended = files[0].is_file() and files[0].read_bytes()[-1:] not in (b"", b"\n")
         with files[0].open("a", encoding="utf-8") as known:
             known.write("\n" * is_open_ended + key.line)
-    except OSError as error:
-        raise ClientError(f"cannot write {files[0]}: {error.strerror}") from None
 
 
 def _ssh(server: Server, *options: str) -> subprocess.CompletedProcess[str]:

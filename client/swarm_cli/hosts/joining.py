@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from swarm_cli.output import Output
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.rules import router_vrrp
 from swarm_client.rules.remedies import FORCED_LEAVE
 from swarm_client.transport import clusters
@@ -158,10 +158,8 @@ def _cluster_to_set_up(options: argparse.Namespace, has_servers: bool) -> Cluste
 
 def check_router_address(address: str, no_router: bool, cluster: Cluster) -> None:
     """Raises ClientError if --router-address is wrong, or would have no effect."""
-    try:
+    with convert_error(ValueError, "--router-address"):
         router_vrrp.parse_address(address)
-    except ValueError as error:
-        raise ClientError(f"--router-address: {error}") from None
     if no_router:
         raise ClientError("--router-address needs routers; leave out --no-router")
     setting = rf"(?m)^ *swarm_router_address: *[\"']?{re.escape(address)}\b"

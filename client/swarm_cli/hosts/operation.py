@@ -16,7 +16,7 @@ from typing import Any, TextIO
 
 from swarm_agent import __version__
 from swarm_cli.output import Output
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.transport import clusters
 from swarm_client.transport.clusters import Cluster
 from swarm_client.transport.target import find_target, uses_key
@@ -135,10 +135,8 @@ class Operation:
 
     def text(self) -> str:
         """The inventory's text."""
-        try:
+        with convert_error(OSError, f"cannot read {self.cluster.inventory}"):
             return self.cluster.inventory.read_text(encoding="utf-8")
-        except OSError as error:
-            raise ClientError(f"cannot read {self.cluster.inventory}: {error.strerror}") from None
 
     def remember(self, servers: Sequence[Server]) -> None:
         """Tell the other verbs where the managers are."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from swarm_agent.model.backup.backups import CLUSTER
 from swarm_cli.output import Output
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.operations.quorum_plan import FORGET, RESUME
 from swarm_client.rules.hosts import check_manager_count
 from swarm_client.rules.remedies import DISASTERS_PAGE
@@ -115,10 +115,8 @@ def _list_as_manager(operation: Operation, server: Server) -> None:
 
 
 def _read_key(path: Path) -> str:
-    try:
+    with convert_error(OSError, f"cannot read {path}"):
         key = path.read_text(encoding="utf-8", errors="replace").strip()
-    except OSError as error:
-        raise ClientError(f"cannot read {path}: {error.strerror}") from None
     if not key.startswith("SWMKEY-1-"):
         raise ClientError(f"{path} has no unlock key; an unlock key starts with SWMKEY-1-")
     return key

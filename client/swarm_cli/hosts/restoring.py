@@ -20,7 +20,7 @@ from swarm_agent.model.backup.backup_labels import read_repository
 from swarm_agent.model.backup.backups import CLUSTER
 from swarm_agent.model.backup.offsite import MAX_SECRET
 from swarm_cli.output import Output
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources import backup_lists
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.transport import clusters
@@ -115,11 +115,8 @@ def _read_place(text: str) -> str:
 
 def _read_secret(path: str) -> bytes:
     """It is read once, so the file may be a pipe."""
-    try:
-        with Path(path).open("rb") as file:
-            content = file.read(MAX_SECRET + 1)
-    except OSError as error:
-        raise ClientError(f"cannot read {path}: {error.strerror}") from None
+    with convert_error(OSError, f"cannot read {path}"), Path(path).open("rb") as file:
+        content = file.read(MAX_SECRET + 1)
     if not content.strip() or len(content) > MAX_SECRET:
         raise ClientError(f"{path} must have between 1 and {MAX_SECRET} bytes")
     return content
@@ -129,10 +126,8 @@ def _read_keys(place: str, path: str | None) -> bytes:
     if place.startswith("/") != (path is None):
         raise ClientError("a folder needs no --keys-file" if path else "S3 and SFTP need --keys-file")
     keys = _read_secret(path) if path is not None else b""
-    try:
+    with convert_error(ValueError, f"{path} does not hold keys for this repository"):
         read_keys(place, keys)
-    except ValueError as error:
-        raise ClientError(f"{path} does not hold keys for this repository: {error}") from None
     return keys
 
 

@@ -8,7 +8,7 @@ from swarm_cli.arguments import Commands, add_format, add_group, add_timeout, ad
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import convert_error
 from swarm_client.api.waits import explain_wait
 from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.operations import maintenance
@@ -84,10 +84,8 @@ def _read_page(options: argparse.Namespace) -> str:
     if options.file is None:
         return ""
     data = read_file(options, options.file)
-    try:
+    with convert_error(ValueError, f"--page {options.file}"):
         return decode_page(data)
-    except ValueError as error:
-        raise ClientError(f"--page {options.file}: {error}") from None
 
 
 def _read_state(session: Session, stack: Stack) -> Json:

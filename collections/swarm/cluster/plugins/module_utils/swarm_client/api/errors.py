@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import re
+from collections.abc import Iterator
 
 from ..rules.grants import read_advised_grant
 
@@ -92,6 +94,17 @@ class ApiError(ClientError):
 
     def __str__(self) -> str:
         return f"{super().__str__()} (status {self.status})"
+
+
+@contextlib.contextmanager
+def convert_error(kind: type[Exception], subject: str = "", remedy: str = "") -> Iterator[None]:
+    """Raise the block's error as a ClientError "SUBJECT: REASON". The reason omits a file's name, which may be a
+    misplaced secret."""
+    try:
+        yield
+    except kind as error:
+        reason = getattr(error, "strerror", None) or str(error)
+        raise ClientError(f"{subject}: {reason}" if subject else reason, remedy=remedy) from None
 
 
 def _infer_kind(status: int, cause: str) -> str:

@@ -9,16 +9,11 @@ from dataclasses import dataclass, field, replace
 
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ClientError, convert_error
 from ..api.polling import Tell
 from ..resources import backup_lists, volume_changes
 from ..resources.backup_jobs import Backup, Jobs
-from ..resources.volumes import (
-    list_managed_volumes,
-    make_volume_path,
-    read_backups,
-    require_release,
-)
+from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, require_release
 from ..rules.backup_frames import FrameKind, clean_path
 from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
@@ -69,10 +64,8 @@ def require_level(client: Client) -> None:
 
 def read_path(path: str) -> str:
     """Validate and normalize a path in a volume."""
-    try:
+    with convert_error(ValueError):
         return clean_path(path)
-    except ValueError as error:
-        raise ClientError(str(error)) from None
 
 
 def find_backup(jobs: Jobs, name: str, term: str) -> Backup:

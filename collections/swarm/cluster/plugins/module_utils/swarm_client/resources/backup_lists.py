@@ -10,7 +10,7 @@ from datetime import datetime
 
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ClientError, convert_error
 from ..api.polling import Tell, ignore
 from ..rules import backup_choice
 from ..rules.remedies import advise_verb
@@ -64,10 +64,8 @@ class BackupList:
 
 def read_time(term: str) -> datetime | None:
     """Return the last second that a term includes, or None for an id or an empty term."""
-    try:
+    with convert_error(ValueError):
         return backup_choice.read_time(term, time.time())
-    except ValueError as error:
-        raise ClientError(str(error)) from None
 
 
 def pin_time(term: str) -> str:

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..api.errors import ClientError
+from ..api.errors import ClientError, convert_error
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 
@@ -81,7 +81,7 @@ def set_current_cluster(name: str) -> None:
 
 def write_file(path: Path, text: str) -> None:
     """Replace a file atomically. Its mode and symbolic links to it are preserved."""
-    try:
+    with convert_error(OSError, f"cannot write {path}"):
         path = path.resolve()
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=path.parent, prefix=".", delete=False) as file:
@@ -91,8 +91,6 @@ def write_file(path: Path, text: str) -> None:
         if path.exists():
             shutil.copymode(path, file.name)
         os.replace(file.name, path)
-    except OSError as error:
-        raise ClientError(f"cannot write {path}: {error.strerror}") from None
 
 
 def _read_file(path: Path) -> str:

@@ -15,7 +15,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from ..api.errors import ClientError
+from ..api.errors import ClientError, convert_error
 
 KEY, KNOWN_HOSTS = "SWARM_SSH_KEY", "SWARM_KNOWN_HOSTS"
 _OPENSSH = b"openssh-key-v1\0"  # the cipher's name follows; see PROTOCOL.key of OpenSSH
@@ -90,10 +90,8 @@ def _read_variable(variable: str, mark: str, what: str) -> str:
     if text.lstrip().startswith(("'", '"')):
         raise ClientError(f"{variable} begins with a quote; give its value without the quotes")
     if mark not in text and " AAAA" not in text:
-        try:
+        with convert_error(OSError, f"{variable} is neither {what} nor a readable file"):
             text = Path(os.path.expanduser(text)).read_text(errors="replace")
-        except OSError as error:
-            raise ClientError(f"{variable} is neither {what} nor a readable file: {error.strerror}") from None
     if mark not in text and " AAAA" in text:
         raise ClientError(
             f"{variable} contains a public key; set it to the private key, which is the file without .pub"

@@ -22,7 +22,7 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.volume.volume_messages import SetAside
 from swarm_agent.store.view import Reader
-from swarm_agent.system.engine import EngineHttp, EngineRefusal, decoded
+from swarm_agent.system.engine import EngineHttp, decoded, suppress_refusal
 from swarm_agent.volumes.store import FOLDER_ID
 
 from . import own_disks
@@ -155,9 +155,6 @@ async def _ask_host(context: LocalContext, node: Node, kind: type[T], method: st
     if node_is_lost(node):
         raise Unavailable(f"{name} is down")
     async with EngineHttp(name, partial(context.node.connect_engine, node.id, agent=True)) as agent:
-        try:
+        with suppress_refusal(404):
             return decoded(kind, await agent.ask(method, f"/swarm-agent/v1/{call}", timeout=seconds) or b"null")
-        except EngineRefusal as error:
-            if error.status == 404:
-                raise Conflict(f"{name} runs a release before 0.8", remedy="see `swarm upgrade`") from None
-            raise
+    raise Conflict(f"{name} runs a release before 0.8", remedy="see `swarm upgrade`")

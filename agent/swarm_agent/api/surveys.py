@@ -18,7 +18,7 @@ from swarm_agent.model.host.survey import BoundPort, ForeignListener, ForeignNet
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.rpc.engine_streams import ask_engines
-from swarm_agent.system.engine import EngineHttp, EngineRefusal
+from swarm_agent.system.engine import EngineHttp, suppress_refusal
 from swarm_agent.system.listeners import SocketOwner, find_listeners
 from swarm_agent.volumes.foreign.containers import PROJECT, find_original, inspect_foreign, list_containers
 
@@ -71,12 +71,9 @@ async def ask_hosts(context: LocalContext, question: SurveyQuestion) -> list[Hos
 
 async def _ask_host(question: SurveyQuestion, agent: EngineHttp) -> HostSurvey:
     query = {key: ",".join(getattr(question, key)) for key in _LISTS}
-    try:
+    with suppress_refusal(404):
         return await agent.get(HostSurvey, f"/swarm-agent/v1/own-survey/{quote(question.stack, safe='')}", query)
-    except EngineRefusal as error:
-        if error.status != 404:
-            raise
-        return HostSurvey(error="it runs a release before 0.9")
+    return HostSurvey(error="it runs a release before 0.9")
 
 
 async def survey_host(engine: EngineClient, question: SurveyQuestion, managed: Container[str]) -> HostSurvey:

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.model.backup.backup_api import START_WITHIN
 from swarm_agent.model.backup.backup_labels import COMMAND, MAX_PAUSE
-from swarm_agent.system.engine import EngineHttp, EngineRefusal
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, suppress_refusal
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from . import thaw
@@ -155,12 +155,8 @@ async def writers_of(engine: EngineHttp, volumes: Collection[str]) -> dict[str, 
     found = {}
     for listed in await engine.get(list[dict[str, Any]], "/containers/json", query):
         if any(mount.get("Name") in volumes and mount["RW"] for mount in listed["Mounts"]):
-            try:
+            with suppress_refusal(404):
                 state = (await engine.get(dict[str, Any], f"/containers/{listed['Id']}/json"))["State"]
-            except EngineRefusal as refusal:
-                if refusal.status == 404:
-                    continue
-                raise
-            starting = (state.get("Health") or {}).get("Status") == "starting"
-            found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"], starting)
+                starting = (state.get("Health") or {}).get("Status") == "starting"
+                found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"], starting)
     return found

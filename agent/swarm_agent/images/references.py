@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from swarm_agent.system.engine import EngineHttp, EngineRefusal
+from swarm_agent.system.engine import EngineHttp, suppress_refusal
 
 
 class PulledFrom(msgspec.Struct, frozen=True, rename="pascal"):
@@ -99,11 +99,8 @@ def full_name(reference: str) -> str:
 async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:
     """The image that the reference resolves to, or None. Raises EngineError."""
     for name in filter(None, (digest_in(reference), reference)):
-        try:
+        with suppress_refusal(400, 404):
             return await engine.get(ImageInfo, f"/images/{name}/json")
-        except EngineRefusal as error:
-            if error.status not in (400, 404):
-                raise
     return None
 
 

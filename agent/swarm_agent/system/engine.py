@@ -11,7 +11,7 @@ import contextlib
 import select
 import socket
 from asyncio.trsock import TransportSocket
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, Self, TypeVar
 
 import aiohttp
@@ -196,6 +196,16 @@ def hung_up(sock: socket.socket | TransportSocket) -> bool:
 def refusal(status: int, content: bytes) -> EngineRefusal:
     """The exception for an error response with this status and body."""
     return EngineRefusal(status, message_of(content) or f"engine answered {status}")
+
+
+@contextlib.contextmanager
+def suppress_refusal(*statuses: int) -> Iterator[None]:
+    """Like `contextlib.suppress`, for an `EngineRefusal` with one of these statuses."""
+    try:
+        yield
+    except EngineRefusal as error:
+        if error.status not in statuses:
+            raise
 
 
 def decoded(kind: type[T], content: bytes) -> T:

@@ -16,7 +16,7 @@ import msgspec
 
 from swarm_agent.model.service.container_labels import OWN_LABEL, VOLUMES_HOLDER, believed
 from swarm_agent.model.volume.kept_folders import cleaned, is_inside
-from swarm_agent.system.engine import EngineHttp, EngineRefusal, lines
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, lines, suppress_refusal
 
 ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 """The form of the names that the engine gives to anonymous volumes. A user may choose such a name too."""
@@ -117,12 +117,9 @@ class EngineVolumes:
         return (await self._engine.get(_Listing, "/volumes")).volumes or []
 
     async def find(self, name: str) -> EngineVolume | None:
-        try:
+        with suppress_refusal(404):
             return await self._engine.get(EngineVolume, f"/volumes/{name}")
-        except EngineRefusal as error:
-            if error.status != 404:
-                raise
-            return None
+        return None
 
     async def create(self, name: str, labels: Mapping[str, str]) -> None:
         await self._engine.ask("POST", "/volumes/create", body={"Name": name, "Driver": "local", "Labels": labels})
@@ -153,12 +150,9 @@ class EngineVolumes:
         """Return a listed container with its true state."""
         if not listed.runs:
             return listed
-        try:
+        state = "dead"
+        with suppress_refusal(404):
             state = (await self._engine.get(dict[str, Any], f"/containers/{listed.id}/json"))["State"]["Status"]
-        except EngineRefusal as error:
-            if error.status != 404:
-                raise
-            state = "dead"
         return msgspec.structs.replace(listed, state=state)
 
     async def running_on(self, names: Collection[str]) -> list[VolumeUser]:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_agent.model.service.container_labels import VOLUMES_HOLDER
-from swarm_agent.system.engine import EngineHttp, EngineRefusal, refusal
+from swarm_agent.system.engine import EngineHttp, EngineRefusal, refusal, suppress_refusal
 from swarm_agent.system.reserve import RESERVE
 
 from .engine_volumes import HOLDER_LABEL, VolumeUser
@@ -84,11 +84,8 @@ async def require_empty_image(engine: EngineHttp, image: str) -> None:
 
 async def remove_container(engine: EngineHttp, container: str) -> None:
     """Remove a container if it exists, and keep its volumes."""
-    try:
+    with suppress_refusal(404):
         await engine.ask("DELETE", f"/containers/{container}", {"force": "1"})
-    except EngineRefusal as error:
-        if error.status != 404:
-            raise
 
 
 def _container(names: set[str]) -> dict[str, Any]:

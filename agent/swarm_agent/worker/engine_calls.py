@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.model.service.container_labels import believed
-from swarm_agent.system.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal, decoded, lines
+from swarm_agent.system.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal, decoded, lines, suppress_refusal
 
 NEWEST_API = (1, 51)
 
@@ -208,11 +208,8 @@ class Engine(EngineHttp):
 
     async def remove(self, container: str) -> None:
         """Kill and remove the container and its anonymous volumes. Ignores 404 (gone) and 409 (being removed)."""
-        try:
+        with suppress_refusal(404, 409):
             await self.ask("DELETE", f"/containers/{container}", {"v": "1", "force": "1"})
-        except EngineRefusal as error:
-            if error.status not in (404, 409):
-                raise
 
     # --- images -------------------------------------------------------------------------------------------------------
 

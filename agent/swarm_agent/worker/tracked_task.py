@@ -25,7 +25,7 @@ from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import read_memory_limit
 from swarm_agent.model.states import TaskState
 from swarm_agent.system.background import end
-from swarm_agent.system.engine import EngineRefusal
+from swarm_agent.system.engine import EngineRefusal, suppress_refusal
 from swarm_agent.volumes.local_volumes import LocalVolumes
 
 from . import container_config, firewall_errors, task_state
@@ -145,14 +145,11 @@ class TrackedTask:
         if known is None:
             return
         number = next(self._sequence)
-        try:
+        view = None
+        with suppress_refusal(404):
             container = await self.host.engine.inspect(known)
             await self.host.inspected(self.task, container)
-            view: ContainerView | None = view_of(container)
-        except EngineRefusal as error:
-            if error.status != 404:
-                raise
-            view = None
+            view = view_of(container)
         if number <= self._view_number:
             return
         self._view_number = number

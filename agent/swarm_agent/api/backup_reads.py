@@ -38,8 +38,9 @@ from swarm_agent.store.view import Reader
 from swarm_agent.system.engine import EngineRefusal, decoded
 from swarm_client.rules.backup_frames import FrameKind, clean_path
 
-from .backup_relay import V1, ReadRelay, open_agent
+from .backup_relay import V1, ReadRelay
 from .context import LocalContext
+from .engine_queries import agent_of
 from .frames import stream_work
 from .message import Stream
 
@@ -99,7 +100,7 @@ async def copy_backup(context: LocalContext, key: AccessKey | None = None) -> St
 async def _adopt_copy(context: LocalContext, target: Volume, copy_id: str) -> object:
     """Make the copy the volume's data, with all checks of the usual call."""
     request = {"Node": target.node_id, "Copy": copy_id, "Force": True, "Generation": target.generation}
-    async with open_agent(context.node, context.node.node_id) as agent:
+    async with agent_of(context.node, context.node.node_id) as agent:
         for _ in range(REPORT_POLLS):
             try:
                 return decoded(

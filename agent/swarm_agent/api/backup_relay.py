@@ -6,7 +6,6 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
-from functools import partial
 
 import aiohttp
 import msgspec
@@ -19,19 +18,16 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.system.background import race
-from swarm_agent.system.engine import EngineGone, EngineHttp, refusal
+from swarm_agent.system.engine import EngineGone, refusal
 from swarm_client.rules.backup_frames import FrameKind
 from swarm_client.rules.words import format_size
+
+from .engine_queries import agent_of
 
 V1 = "/swarm-agent/v1"
 MAX_FRAME = 16 << 20  # bytes
 MAX_TEXT = 2000  # bytes of a host's step or error
 PROGRESS_EVERY = 10.0  # seconds
-
-
-def open_agent(node: ClusterNode, node_id: str) -> EngineHttp:
-    """Return a client for a node's agent, which takes its requests for an administrator's. The caller closes it."""
-    return EngineHttp(f"node {node_id}", partial(node.connect_engine, node_id, agent=True))
 
 
 @dataclass
@@ -64,7 +60,7 @@ class ReadRelay:
         """Return the host's last frame."""
         body = msgspec.msgpack.encode(order)
         async with (
-            open_agent(self.node, host.id) as agent,
+            agent_of(self.node, host.id) as agent,
             agent.open("POST", f"{V1}/backup-reads", body=body, timeout=None) as reply,
         ):
             if reply.status >= 400:
@@ -90,7 +86,7 @@ class ReadRelay:
 
         async def upload() -> bytes:
             async with (
-                open_agent(self.node, target.node_id) as agent,
+                agent_of(self.node, target.node_id) as agent,
                 agent.open("PUT", f"{V1}/{call}", query, _count_pieces(pieces, send), timeout=None) as reply,
             ):
                 answer = await reply.read()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import time
 
 from swarm_agent.manager.backups import (
@@ -41,9 +40,8 @@ from swarm_agent.store.tx import Tx
 from .backup_expiry import predict_expiry
 from .context import Context
 from .message import Response, json_response
+from .objects import RNG
 from .running_owner import refuse_second_writer
-
-_RANDOM = random.SystemRandom()
 
 
 async def inspect(context: Context) -> Response:
@@ -93,7 +91,7 @@ async def back_up(context: Context) -> Response:
             tx,
             volume,
             use,
-            _RANDOM,
+            RNG,
             BackupCause.MANUAL,
             init=request.init,
             expire_now=request.expire_now,
@@ -118,7 +116,7 @@ async def refresh(context: Context) -> Response:
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)
         begin = search.start_search if search.is_needed(tx, volume) else jobs.start_listing
-        return begin(tx, volume, restores.choose_reader(tx, volume, request.node), _RANDOM)
+        return begin(tx, volume, restores.choose_reader(tx, volume, request.node), RNG)
 
     return json_response(await context.store.update(start))
 
@@ -130,7 +128,7 @@ async def restore(context: Context) -> Response:
         volume = find_volume(tx, context.term)
         if not request.to:
             refuse_second_writer(context, tx, volume.name)
-        return set_restores.start_restore(tx, volume, request, _RANDOM)
+        return set_restores.start_restore(tx, volume, request, RNG)
 
     return json_response(await context.store.update(start))
 

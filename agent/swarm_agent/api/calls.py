@@ -77,20 +77,14 @@ async def _page(context: LocalContext) -> Response | Stream:
     return answer
 
 
-async def _ask_disks(handler: str, context: LocalContext) -> Response:
-    from . import disks  # it loads the managers' code
-
-    answer: Response = await getattr(disks, handler)(context)
+async def _import_and_call(module: str, name: str, context: LocalContext) -> Response | Stream:
+    """Run a handler whose module loads the managers' code."""
+    answer: Response | Stream = await getattr(importlib.import_module(f"swarm_agent.api.{module}"), name)(context)
     return answer
 
 
-async def _read_backup(handler: str, context: LocalContext) -> Stream:
-    from . import backup_reads  # it loads the managers' code
-
-    answer: Stream = await getattr(backup_reads, handler)(context)
-    return answer
-
-
+_ask_disks = partial(_import_and_call, "disks")
+_read_backup = partial(_import_and_call, "backup_reads")
 _stopping_tasks = partial(volume_writes.guarded, ask_cluster)
 
 

@@ -123,3 +123,8 @@ class EngineClient(EngineHttp):
 def engine_of(node: ClusterNode, node_id: str) -> EngineClient:
     """A manager's client for the engine of any node. The caller closes it."""
     return EngineClient(f"node {node_id}", partial(node.connect_engine, node_id))
+
+
+def agent_of(node: ClusterNode, node_id: str) -> EngineClient:
+    """A client for a node's agent, which takes its requests for an administrator's. The caller closes it."""
+    return EngineClient(f"node {node_id}", partial(node.connect_engine, node_id, agent=True))

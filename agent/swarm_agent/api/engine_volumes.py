@@ -9,11 +9,11 @@ from swarm_agent.model.base import Object, decode
 from swarm_agent.model.errors import BadRequest, Conflict
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volume_labels import NAME
-from swarm_agent.rpc.engine_streams import ask_engines
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_client.rules.label_rules import Place
 
 from .context import LocalContext
+from .images import query_engines
 from .message import Response, json_response
 
 
@@ -22,11 +22,9 @@ async def hosts(context: LocalContext) -> Response:
     nodes, name = context.node.manager().store.view().all(Node), context.term
     if not NAME.fullmatch(name):
         raise BadRequest(f"{name!r} is not a volume name")
-    ready = [node.id for node in nodes if node.status.state == "ready"]
-    answers = await ask_engines(ready, context.node.connect_engine, lambda engine: EngineVolumes(engine).find(name))
+    answers = await query_engines(context, nodes, lambda engine: EngineVolumes(engine).find(name))
     found = []
-    for node in nodes:
-        answer = answers.get(node.id, f"the host is {node.status.state}")
+    for node, answer in zip(nodes, answers, strict=True):
         if answer is not None:
             key = "Error" if isinstance(answer, str) else "Volume"
             found.append({"Hostname": node.description.hostname, key: answer})

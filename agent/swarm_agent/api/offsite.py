@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import random
 import time
 
 from msgspec.structs import replace
@@ -39,8 +38,8 @@ from swarm_agent.system.background import end
 
 from .context import Context
 from .message import Response, json_response
+from .objects import RNG
 
-_RANDOM = random.SystemRandom()
 PASSWORD_SECRET = "swarm-state-password"
 RIGHTS_SECONDS = 18.0  # the API answers within 20 seconds
 
@@ -86,7 +85,7 @@ async def declare(context: Context) -> Response:
             raise Conflict("the state backups have changed meanwhile; try again")
         if tx.get(BackupState, STATE) is None:
             _turn_on_state_backups(tx, password)
-        offsite.set_repository(tx, repository, request.keys, _RANDOM, append_only=rights.append_only)
+        offsite.set_repository(tx, repository, request.keys, RNG, append_only=rights.append_only)
 
     if not request.dry_run:
         await context.store.update(store)
@@ -161,8 +160,8 @@ def _turn_on_state_backups(tx: Tx, password: bytes) -> None:
     name, data = PASSWORD_SECRET, base64.b64encode(password).decode()
     earlier = tx.by_name(Secret, name)
     if earlier is None or earlier.spec.data != data:
-        name += f"-{new_id(_RANDOM)[:6]}" if earlier is not None else ""
-        secrets.create(tx, Secret, SecretSpec(name=name, data=data), _RANDOM)
+        name += f"-{new_id(RNG)[:6]}" if earlier is not None else ""
+        secrets.create(tx, Secret, SecretSpec(name=name, data=data), RNG)
     labels = {
         backup_labels.REPOSITORY: CLUSTER,
         backup_labels.PASSWORD: name,
@@ -173,11 +172,11 @@ def _turn_on_state_backups(tx: Tx, password: bytes) -> None:
 
 
 async def turn_off(context: Context) -> Response:
-    await context.store.update(lambda tx: offsite.disable_copy(tx, _RANDOM))
+    await context.store.update(lambda tx: offsite.disable_copy(tx, RNG))
     return json_response({})
 
 
 async def sync(context: Context) -> Response:
     request = context.request.json(SyncRequest)
-    await context.store.update(lambda tx: offsite.request_sync(tx, _RANDOM, init=request.init, resume=request.resume))
+    await context.store.update(lambda tx: offsite.request_sync(tx, RNG, init=request.init, resume=request.resume))
     return json_response({})

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import time
 
 from swarm_agent.manager.backups.cluster_state import find_subject
@@ -14,8 +13,7 @@ from swarm_agent.store.tx import Tx
 
 from .context import Context
 from .message import Response, json_response
-
-_RANDOM = random.SystemRandom()
+from .objects import RNG
 
 
 async def inspect(context: Context) -> Response:
@@ -28,7 +26,7 @@ async def start(context: Context) -> Response:
 
     def begin(tx: Tx) -> Started:
         node = find_node(tx, request.node) if request.node else None
-        return runs.start(tx, find_subject(tx, context.term), _RANDOM, node)
+        return runs.start(tx, find_subject(tx, context.term), RNG, node)
 
     return json_response(await context.store.update(begin))
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from swarm_agent.manager.control import runs
 from swarm_agent.model.service.runs import RunRequest
 
 from .context import Context
 from .message import EMPTY, Response, json_response
-from .objects import RNG
+from .objects import RNG, change
 
 
 async def create(context: Context) -> Response:
@@ -16,11 +18,5 @@ async def create(context: Context) -> Response:
     return json_response({"ID": job.id, "Name": job.spec.name, "Warnings": warnings}, status=201)
 
 
-async def start(context: Context) -> Response:
-    await context.store.update(lambda tx: runs.renew(tx, context.term, start=True))
-    return EMPTY
-
-
-async def renew(context: Context) -> Response:
-    await context.store.update(lambda tx: runs.renew(tx, context.term, start=False))
-    return EMPTY
+start = change(partial(runs.renew, start=True), EMPTY)
+renew = change(partial(runs.renew, start=False), EMPTY)

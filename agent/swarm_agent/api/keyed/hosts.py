@@ -6,21 +6,14 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Mapping
-from functools import partial
 from urllib.parse import urlencode
 
-from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.message import Upgrade
 from swarm_agent.system.engine import ANSWER_SECONDS, gone, refusal
 
 from .context import KeyedContext
 
 LONGEST_ANSWER = 16 * 1024  # bytes of a head, and of a refusal
-
-
-def agent_of(context: KeyedContext, node_id: str) -> EngineClient:
-    """A client for a node's agent, which takes its requests for an administrator's. The caller closes it."""
-    return EngineClient(f"node {node_id}", partial(context.node.connect_engine, node_id, agent=True))
 
 
 async def upgrade(

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from swarm_agent.access.calls import administrators_only, require_stack
 from swarm_agent.api import log_search, logs
-from swarm_agent.api.engine_queries import engine_of
+from swarm_agent.api.engine_queries import agent_of, engine_of
 from swarm_agent.api.message import Response, Stream, Upgrade, json_response
 from swarm_agent.api.own_disks import make_room_for_exec
 from swarm_agent.api.remote import by_full_name, by_short_name
@@ -26,7 +26,7 @@ from swarm_agent.model.service.runs import RUN_OF
 from swarm_agent.model.states import TaskState
 
 from .context import KeyedContext
-from .hosts import agent_of, upgrade
+from .hosts import upgrade
 
 _WORD = re.compile(r"[A-Za-z0-9+-]{1,20}")
 
@@ -190,7 +190,7 @@ async def inspect_exec(context: KeyedContext) -> Response:
 
 async def interrupt_exec(context: KeyedContext) -> Response:
     task, _path = await _exec(context)
-    async with agent_of(context, task.node_id) as agent:
+    async with agent_of(context.node, task.node_id) as agent:
         return await agent.call("POST", f"/swarm-agent/v1/execs/{context.term}/interrupt", _words(context, "kill"))
 
 

@@ -6,6 +6,7 @@ import msgspec
 
 from swarm_agent.access.reads import Scope
 from swarm_agent.api import engine_volumes, folders
+from swarm_agent.api.engine_queries import agent_of
 from swarm_agent.api.message import Response
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.model.errors import NotFound
@@ -15,7 +16,6 @@ from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.store.view import Reader
 
 from .context import KeyedContext
-from .hosts import agent_of
 from .tasks import find_task
 
 
@@ -56,5 +56,5 @@ def _folder(context: KeyedContext) -> tuple[str, str]:
 async def _ask(context: KeyedContext, node_id: str, call: str, *parameters: str) -> Response:
     query = {name: text for name, text in context.request.query.items() if name in parameters}
     body = msgspec.json.encode(await folders.read_listing(context)) if context.upload is not None else b""
-    async with agent_of(context, node_id) as agent:
+    async with agent_of(context.node, node_id) as agent:
         return await agent.call("POST" if body else "GET", f"/swarm-agent/v1/{call}", query, body, timeout=None)

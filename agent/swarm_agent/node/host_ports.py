@@ -1,26 +1,21 @@
-"""The ports at which this host's programs listen. A published port would take their traffic.
-
-The tables' layout: Documentation/networking/proc_net_tcp.rst of Linux.
-"""
+"""The ports at which this host's programs listen. A published port would take their traffic."""
 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from pathlib import Path
 
 from swarm_agent.access.references import is_reserved
-from swarm_agent.system.listeners import parse_address
+from swarm_agent.system.listeners import TABLES, list_sockets
 from swarm_agent.worker import sockets
 
-TABLES = Path("/proc/self/net")
 MAX_PORTS = 1000
-_LISTEN, _CLOSE = "0A", "07"  # the states of a TCP server, and of an unconnected UDP socket
 
 
 def listening(tables: Path = TABLES) -> set[str]:
     """Each as NUMBER/PROTOCOL, except those on loopback. It blocks."""
-    udp = {*_read(tables / "udp", _CLOSE), *_read(tables / "udp6", _CLOSE)}
+    udp = _read(tables, "udp")
     return {f"{port}/tcp" for port in _tcp_ports(tables)} | {f"{port}/udp" for port in udp}
 
 
@@ -30,19 +25,12 @@ def _tcp_ports(tables: Path) -> set[int]:
         with sockets.Probe() as probe:
             return sockets.listening(probe.servers())
     except OSError:  # the kernel has no sock_diag
-        return {*_read(tables / "tcp", _LISTEN), *_read(tables / "tcp6", _LISTEN)}
+        return _read(tables, "tcp")
 
 
-def _read(table: Path, wanted_state: str) -> Iterator[int]:
-    if not table.exists():  # the kernel has no IPv6
-        return
-    with table.open(encoding="ascii") as lines:
-        for line in lines:
-            _, local, _, state, _ = line.split(maxsplit=4)
-            if state == wanted_state:
-                address, _, port = local.partition(":")
-                if not ipaddress.ip_address(parse_address(address) or "::").is_loopback:
-                    yield int(port, 16)
+def _read(tables: Path, protocol: str) -> set[int]:
+    bound = (port for _link, port in list_sockets(protocol, tables))
+    return {port.number for port in bound if not ipaddress.ip_address(port.address or "::").is_loopback}
 
 
 def reported(now: Collection[str], before: Collection[str], of_tasks: Collection[str]) -> list[str]:

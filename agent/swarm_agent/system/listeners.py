@@ -16,6 +16,7 @@ from pathlib import Path
 from swarm_agent.model.host.survey import BoundPort
 
 PROC = Path("/proc")
+TABLES = PROC / "self/net"
 _SERVING = {"tcp": "0A", "udp": "07"}  # the states of a TCP server, and of an unconnected UDP socket
 
 
@@ -32,7 +33,7 @@ def find_listeners(ports: Collection[str]) -> dict[BoundPort, SocketOwner]:
     """Return who listens on these ports, which are written as 80/tcp."""
     sockets: dict[str, BoundPort] = {}
     for protocol in _SERVING.keys() & {port.partition("/")[2] for port in ports}:
-        sockets |= {link: port for link, port in _list_sockets(protocol) if str(port) in ports}
+        sockets |= {link: port for link, port in list_sockets(protocol, TABLES) if str(port) in ports}
     owners = _find_owners(sockets) if sockets else {}
     return {port: owners.get(link, SocketOwner()) for link, port in sockets.items()}
 
@@ -44,9 +45,9 @@ def normalize_address(text: str) -> str:
     return "" if address.is_unspecified else str(address)
 
 
-def _list_sockets(protocol: str) -> Iterator[tuple[str, BoundPort]]:
+def list_sockets(protocol: str, tables: Path) -> Iterator[tuple[str, BoundPort]]:
     """Yield each server's socket with the name that it has among a process's open files."""
-    for table in filter(Path.exists, (PROC / "self/net" / protocol, PROC / "self/net" / f"{protocol}6")):
+    for table in filter(Path.exists, (tables / protocol, tables / f"{protocol}6")):  # a kernel may lack IPv6
         with table.open(encoding="ascii") as lines:
             for columns in map(str.split, lines):
                 if columns[3] == _SERVING[protocol]:

@@ -6,7 +6,8 @@ from unittest.mock import Mock
 from swarm_agent.node import host_ports
 from swarm_agent.worker import sockets
 
-HEAD = "  sl  local_address rem_address   st tx_queue rx_queue\n"
+HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
+REST = "00000000:00000000 00:00000000 00000000     0        0 4711"
 
 
 def test_without_sock_diag_the_tables_give_the_servers_that_other_machines_can_reach(tmp_path, monkeypatch):
@@ -17,7 +18,7 @@ def test_without_sock_diag_the_tables_give_the_servers_that_other_machines_can_r
         "udp": ["00000000:CA6C 00000000:0000 07", "0A00000A:9C41 0B00000A:0035 01"],
     }
     for name, lines in rows.items():
-        (tmp_path / name).write_text(HEAD + "".join(f"   0: {line} 00000000:00000000 00\n" for line in lines))
+        (tmp_path / name).write_text(HEAD + "".join(f"   0: {line} {REST}\n" for line in lines))
     assert host_ports.listening(tmp_path) == {"2222/tcp", "9100/tcp", "51820/udp"}
 
 

@@ -22,7 +22,7 @@ from typing import Any, BinaryIO
 
 import aiohttp
 
-from swarm_agent.system.engine import EngineHttp, decoded, refusal
+from swarm_agent.system.engine import EngineHttp, decoded
 from swarm_client.rules.words import format_size
 
 from . import processes, room
@@ -114,10 +114,8 @@ async def _receive(engine: EngineHttp, exec_id: str, file: BinaryIO, heard: Call
     """Write the command's output to the file, and return the end of its error output."""
     errors, pending = b"", bytearray()
     body = json.dumps({"Detach": False, "Tty": False}).encode()
-    async with engine.open("POST", f"/exec/{exec_id}/start", body=body, timeout=None) as reply:
-        if reply.status >= 400:
-            raise refusal(reply.status, await reply.read())
-        async for stream, data in frames(reply.content):
+    async with engine.stream("POST", f"/exec/{exec_id}/start", body=body) as output:
+        async for stream, data in frames(output):
             heard()
             if stream != _STDOUT:
                 errors = (errors + data)[-MAX_ERROR:]

@@ -130,12 +130,13 @@ class EngineHttp:
         method: str,
         path: str,
         query: Mapping[str, str] | None = None,
+        body: bytes = b"",
         *,
         headers: Mapping[str, str] | None = None,
         stall: float | None = None,
     ) -> AsyncIterator[aiohttp.StreamReader]:
         """Yield a long or endless response body as a stream. Raises `EngineError`."""
-        async with self.open(method, path, query, headers=headers, timeout=None, stall=stall) as reply:
+        async with self.open(method, path, query, body, headers=headers, timeout=None, stall=stall) as reply:
             if reply.status >= 400:
                 raise refusal(reply.status, await reply.read())
             yield reply.content

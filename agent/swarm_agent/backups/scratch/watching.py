@@ -13,7 +13,7 @@ from typing import Any
 import aiohttp
 
 from swarm_agent.backups import dump
-from swarm_agent.system.engine import EngineRefusal, decoded, refusal
+from swarm_agent.system.engine import EngineRefusal, decoded
 from swarm_agent.worker.engine_calls import Engine
 
 from .headroom import Postponed, crowded_seconds
@@ -85,10 +85,8 @@ async def _run(engine: Engine, container: str, arguments: Sequence[str], seconds
     try:
         async with asyncio.timeout(seconds):
             id_ = decoded(dict[str, Any], await engine.ask("POST", f"/containers/{container}/exec", body=request))["Id"]
-            async with engine.open("POST", f"/exec/{id_}/start", body=start, timeout=None) as reply:
-                if reply.status >= 400:
-                    raise refusal(reply.status, await reply.read())
-                said = await _end_of(reply.content)
+            async with engine.stream("POST", f"/exec/{id_}/start", body=start) as output:
+                said = await _end_of(output)
             return await dump.exit_code(engine, id_), said
     except TimeoutError:
         return None, f"no answer within {seconds:.0f} s"

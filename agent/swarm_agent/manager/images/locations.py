@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.images.references import image_reference
@@ -62,6 +62,6 @@ def local_images(view: Reader, service: Service) -> list[LocalImage]:
     ]
 
 
-def missing_images(view: Reader, service: Service, without: Collection[str] = ()) -> list[LocalImage]:
-    """Those of `local_images` that no ready node has, apart from the nodes in `without`."""
-    return [it for it in local_images(view, service) if not ready(view, it.node_ids.difference(without))]
+def missing_images(view: Reader, service: Service) -> list[LocalImage]:
+    """Those of `local_images` that no ready node has."""
+    return [it for it in local_images(view, service) if not ready(view, it.node_ids)]

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import errno
 import os
-from collections.abc import Callable
 from pathlib import Path
 
 from swarm_agent.model.host.checks import STORAGE
@@ -34,19 +33,15 @@ def hung(folder: Path) -> Fault:
 
 
 async def findings(folder: Path) -> list[Fault]:
-    return await _in_own_thread(lambda: _write(folder))
+    # A stalled disk holds the thread. One of the shared pool would be missed, and would keep the agent from ending.
+    return await run_blocking(lambda: _write(folder))
 
 
 async def remove_file(folder: Path) -> None:
     """Remove the test's file, if the disk allows it."""
-
-    def remove() -> list[Fault]:
-        (folder / FILE).unlink()
-        return []
-
     with contextlib.suppress(OSError):  # includes the timeout
         async with asyncio.timeout(REMOVE_SECONDS):
-            await _in_own_thread(remove)
+            await run_blocking((folder / FILE).unlink)
 
 
 def _write(folder: Path) -> list[Fault]:
@@ -74,8 +69,3 @@ def _is_sandboxed(folder: Path) -> bool:
     except OSError:
         return False
     return bool(own.f_flag & ~of_host.f_flag & os.ST_RDONLY)
-
-
-async def _in_own_thread(call: Callable[[], list[Fault]]) -> list[Fault]:
-    """A stalled disk holds the thread. One of the shared pool would be missed, and would keep the agent from ending."""
-    return await run_blocking(call)
